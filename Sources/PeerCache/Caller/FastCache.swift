@@ -144,7 +144,10 @@ extension FastCache {
     func readHeld(_ key: HashedKey) async throws -> Found? {
         try await client.run(.read(loads: false), key.hash) { step, routing -> KeyClient.Attempt<Found?> in
             switch step {
-            case .ask(let owner) where owner == routing.me: return try await changeHere(key, wantsTurn: false) { (.keep, $0) }
+            case .ask(let owner) where owner == routing.me:
+                guard try await peer.hasHeardFormerOwners(of: key.hash) else { return .failed(.unsettled) }
+                guard let look = await cache.owner.look(at: key) else { return .failed(.refused(isAgreed: true)) }
+                return .done(look.found)
             case .ask(let owner): return try await readHeld(key, at: owner, routing)
             case .askCopies(let silent):
                 if let found = try await readElsewhere(key, routing, silent: silent) { return .done(found) }
@@ -159,7 +162,10 @@ extension FastCache {
     }
 
     private func readHeld(_ key: HashedKey, at owner: PeerID, _ routing: Routing) async throws -> KeyClient.Attempt<Found?> {
-        switch await cache.call(owner, .look, about: key.bytes, patience: peer.requestPatience, leavesSilent: true) {
+        let answer = await cache.call(owner, .look, about: key.bytes, patience: peer.requestPatience, leavesSilent: true) {
+            $0.flags = .readOnly
+        }
+        switch answer {
         case .success(let response):
             giveBack(Look(found: nil, guardStamp: response.stamp, turn: response.turn), of: key, to: owner)
             switch response.status {
@@ -291,7 +297,8 @@ extension FastCache {
         _ key: HashedKey, wantsTurn: Bool, _ decide: (Found?) throws -> (Change, Result)
     ) async throws -> KeyClient.Attempt<Result> {
         guard try await peer.hasHeardFormerOwners(of: key.hash) else { return .failed(.unsettled, unsettled) }
-        guard let look = await cache.owner.look(at: key, wantsTurn: wantsTurn) else { return .failed(.refused(isAgreed: true), unsettled) }
+        let turn = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn)
+        guard let look = await cache.owner.look(at: key, turn: turn) else { return .failed(.refused(isAgreed: true), unsettled) }
         // Once more for what is not written.
         defer { cache.updateQueue.end(key.bytes, look.turn) }
         let (change, result) = try decide(look.found)

@@ -269,9 +269,8 @@ struct KeyOwner: KeyHolder {
     // MARK: Changes
 
     /// What a change of a key begins with. Loads nothing. Nil: another peer owns the key, or the former holders have not said what they have.
-    /// - Parameter wantsTurn: the caller was overtaken by another one.
-    func look(at key: HashedKey, wantsTurn: Bool) async -> Look? {
-        let turn = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn)
+    /// - Parameter turn: the caller's, from the ``UpdateQueue``; 0: it has none. If the result is nil, the turn is ended.
+    func look(at key: HashedKey, turn: UInt64 = 0) async -> Look? {
         // Before anything is looked for: if it is still the same when the change is written, nothing was missed.
         let guardStamp = cache.guardStamp(key)
         switch await find(key, isOwner: peer.table.routing.isOwned(key.hash), forChange: true) {

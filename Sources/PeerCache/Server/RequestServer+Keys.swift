@@ -180,16 +180,18 @@ extension RequestServer {
     /// A change of a key begins: its caller gets what it decides on.
     private func look(_ request: CacheRequest) {
         let cache = request.cache, key = request.key, reply = request.reply, wantsTurn = request.wire.flags.contains(.turn)
+        let queues = !request.wire.flags.contains(.readOnly) && (wantsTurn || !cache.updateQueue.isIdle)
         let refuse = { @Sendable [peer] in reply.refuse(.notOwner, digest: peer.table.routing.digest) }
         let answer = cache.owner.read(request.hash, peer.table.routing) {
-            !wantsTurn && cache.updateQueue.isIdle && answerHeld(request, else: .overtaken) ? () : nil
+            !queues && answerHeld(request, else: .overtaken) ? () : nil
         }
         if case .refused = answer { return refuse() }
         cache.counters.add(.served)
         if case .found = answer { return }
         let patience = Int64(request.wire.deadlineMilliseconds) * 1_000_000, end = ClusterClock.monotonicNanoseconds &+ patience
         start(reply) {
-            guard let look = await cache.owner.look(at: key, wantsTurn: wantsTurn) else { return refuse() }
+            let turn = queues ? await cache.updateQueue.take(key.bytes, isWanted: wantsTurn) : 0
+            guard let look = await cache.owner.look(at: key, turn: turn) else { return refuse() }
             // Its caller has given up while others had their turns.
             if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.end(key.bytes, look.turn) }
             guard let found = look.found else { return reply.send(.absent, stamp: look.guardStamp, turn: look.turn) }

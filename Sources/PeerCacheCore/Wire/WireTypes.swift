@@ -113,10 +113,12 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let sameTags = RequestFlags(rawValue: 1 << 28)
     /// `clearCache`: another region asks for it, and tells its other regions itself.
     package static let elsewhere = RequestFlags(rawValue: 1 << 29)
+    /// `look`: no change follows, so the caller waits for no turn. An owner of an earlier version may give it one all the same.
+    package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// Every bit this version knows.
     package static let all: RequestFlags = [
         .fallback, .tombstone, .fill, .gathering, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-        .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere,
+        .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere, .readOnly,
     ]
 }
 

@@ -94,9 +94,9 @@ import WireSamples
         #expect(names(WireEntry.Kind.self) == "value 0, tombstone 1, deferred 2")
         let flags: [RequestFlags] = [
             .fallback, .tombstone, .fill, .gathering, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-            .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere,
+            .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere, .readOnly,
         ]
-        #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29])
+        #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30])
     }
 
     /// Commit 923598c has other kinds for requests and entries that bring a value with tags.

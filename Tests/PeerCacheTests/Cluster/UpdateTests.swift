@@ -69,11 +69,11 @@ import Testing
             func value(_ byte: UInt8) -> Content { .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false) }
             for other in [value(2), .tombstone()] {
                 try await cache.set(7, 1)
-                let look = try #require(await owner.look(at: key, wantsTurn: false))
+                let look = try #require(await owner.look(at: key))
                 _ = owner.store(KeyOwner.Write(content: other), to: key)
                 #expect(owner.store(KeyOwner.Write(content: value(3), look: look), to: key).status == .overtaken)
             }
-            let look = try #require(await owner.look(at: key, wantsTurn: false))
+            let look = try #require(await owner.look(at: key))
             #expect(look.found == nil)
             try await cache.removeAll()
             #expect(owner.store(KeyOwner.Write(content: value(3), look: look), to: key).status == .overtaken)

@@ -53,6 +53,21 @@ import Testing
         }
     }
 
+    /// Readers that waited for turns of their own would keep the queue of a key's updates alive.
+    @Test func readersDoNotQueueWithUpdates() async throws {
+        try await withTestCluster(2) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
+            try await cluster.settle()
+            try await caches[0].set(1, 1)
+            let key = caches[0].core.key(1.keyBytes), id = caches[0].core.peer.table.routing.owner(key.hash)
+            let queue = try #require(caches.first { $0.core.peer.me == id }).core.updateQueue
+            let first = await queue.take(key.bytes, isWanted: true)
+            for cache in caches { #expect(try await cache.getIfPresent(1) == 1) }
+            queue.end(key.bytes, first)
+            #expect(await queue.take(key.bytes, isWanted: true) == first + 1)
+        }
+    }
+
     @Test func copiesAnswerForAKilledOwner() async throws {
         let source = TestSource(), options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
         let make: @Sendable (CachePeer) -> Cache<Int, String> = { peer in
