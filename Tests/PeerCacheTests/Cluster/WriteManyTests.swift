@@ -30,6 +30,23 @@ import Testing
         }
     }
 
+    /// Several times what a connection queues.
+    @Test func manyBytesDropNoCopies() async throws {
+        try await withTestCluster(2, configure: { ($0.memory, $0.limits.valueBytesMax) = (.megabytes(32), 100_000) }) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
+            try await cluster.settle()
+            let value = [UInt8](repeating: 1, count: 10_000), errors = cluster.peers[0].core.counters.value(.peerErrors)
+            // The values wait in the connection meanwhile.
+            try await cluster.pause(cluster.peers[1])
+            async let written: Void = caches[0].setMany(Dictionary(uniqueKeysWithValues: (0..<1_600).map { ($0, value) }))
+            try await eventually("a call to it fails") { cluster.peers[0].core.counters.value(.peerErrors) > errors }
+            try await cluster.resume(cluster.peers[1])
+            try await written
+            #expect(cluster.peers.map { $0.core.counters.value(.copiesDropped) } == [0, 0])
+            #expect(try await caches[1].getMany(0..<1_600).count == 1_600)
+        }
+    }
+
     /// An owner that cannot take many at once leaves them to be sent alone.
     @Test func strictCachesWriteOneByOne() async throws {
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
