@@ -130,24 +130,10 @@ package struct ByteCache: Sendable {
     /// As ``setMany(_:ttl:)``, and a value that cannot be stored leaves the others. The keys differ.
     /// - Returns: why a value is not stored, in their order.
     package func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
-        let core = core, pairs = values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }
         do {
             return try await measured(.set) { core in
                 for (key, _) in values { try await core.prepare(key) }
-                let left = await core.sendMany(pairs, ttl: life(ttl))
-                return await withTaskGroup(of: (Int, (any Error)?).self) { group in
-                    for place in left {
-                        group.addTask {
-                            do { _ = try await core.set(values[place].value, ttl: life(ttl), under: pairs[place].key) } catch {
-                                return (place, core.failed(error))
-                            }
-                            return (place, nil)
-                        }
-                    }
-                    var errors = [(any Error)?](repeating: nil, count: values.count)
-                    for await (place, error) in group { errors[place] = error }
-                    return errors
-                }
+                return await core.writeEach(values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }, ttl: life(ttl))
             }
         } catch { return values.map { _ in error } }
     }

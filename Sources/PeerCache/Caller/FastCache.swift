@@ -43,7 +43,8 @@ struct KeyClient {
         }
     }
 
-    private static func unsure(_ error: any Error) -> any Error {
+    /// The error of a write of which an earlier attempt may have taken effect.
+    static func unsure(_ error: any Error) -> any Error {
         guard let error = error as? PeerCacheError, error.code != .indeterminate else { return error }
         return PeerCacheError(.indeterminate, "an earlier attempt was sent and not answered", underlying: error)
     }

@@ -18,15 +18,40 @@ extension UntypedCache {
     /// - Throws: the first error; others may have been written.
     func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none) async throws {
         let left = await sendMany(pairs, ttl: ttl, jitter)
-        _ = try await loadMany(count: left.count) { place in
-            let pair = pairs[left[place]]
-            if let value = pair.value {
-                let life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: self.peer.clock.reading()) }
-                _ = try await self.set(value, ttl: life, under: pair.key)
-            } else {
-                _ = try await self.remove(pair.key)
+        _ = try await loadMany(count: left.count) { try await self.write(left[$0], of: pairs, ttl: ttl, jitter) }
+    }
+
+    /// The same, and a pair that cannot be written leaves the others.
+    /// - Returns: the errors, in the order of the pairs.
+    func writeEach(_ pairs: [Pair], ttl: Duration?) async -> [(any Error)?] {
+        let left = await sendMany(pairs, ttl: ttl, .none)
+        return await withTaskGroup(of: (Int, (any Error)?).self) { group in
+            for one in left {
+                group.addTask {
+                    do { try await self.write(one, of: pairs, ttl: ttl, .none) } catch { return (one.index, self.failed(error)) }
+                    return (one.index, nil)
+                }
             }
+            var errors = [(any Error)?](repeating: nil, count: pairs.count)
+            for await (index, error) in group { errors[index] = error }
+            return errors
         }
+    }
+
+    /// A pair that is to be written alone.
+    private struct Left: Sendable {
+        let index: Int
+        /// It was in a request that has not been answered.
+        var mayBeWritten = false
+
+        init(_ index: Int) { self.index = index }
+    }
+
+    private func write(_ left: Left, of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async throws {
+        let pair = pairs[left.index], life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
+        do {
+            if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
+        } catch { throw left.mayBeWritten ? KeyClient.unsure(error) : error }
     }
 
     func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> Written {
@@ -36,15 +61,14 @@ extension UntypedCache {
         return written
     }
 
-    /// - Returns: those that are to be written alone.
-    func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter = .none) async -> [Int] {
+    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
         let isSimple = votes == nil && options.ackedBy == 1 && tier == nil && !types.isVersioned && pairs.count > 1
-        guard isSimple else { return Array(pairs.indices) }
+        guard isSimple else { return pairs.indices.map(Left.init) }
         let routing = peer.table.routing
-        var shares: [(owner: PeerID, indices: [Int])] = [], left: [Int] = [], own: [Int] = []
+        var shares: [(owner: PeerID, indices: [Int])] = [], left: [Left] = [], own: [Int] = []
         for (index, pair) in pairs.enumerated() {
             guard let owner = routing.owner(pair.key.hash), pair.byteCount < min(WireLimits.chunkBytes / 4, peer.valueBytesMax) else {
-                left.append(index)
+                left.append(Left(index))
                 continue
             }
             if owner == routing.me {
@@ -55,7 +79,7 @@ extension UntypedCache {
                 shares.append((owner, [index]))
             }
         }
-        return await withTaskGroup(of: [Int].self) { group in
+        return await withTaskGroup(of: [Left].self) { group in
             for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter) } }
             left += await storeMany(own, of: pairs, ttl: ttl, jitter)
             for await more in group { left += more }
@@ -67,12 +91,12 @@ extension UntypedCache {
     private static let copiedBytes = 512 * 1024
 
     /// Writes of keys that this peer owns. The copies are only sent; then each holder is asked once, and its answer comes when it has them.
-    private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Int] {
-        var holders: [PeerID] = [], byteCount = 0, left: [Int] = []
+    private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
+        var holders: [PeerID] = [], byteCount = 0, left: [Left] = []
         for (place, index) in indices.enumerated() {
             if byteCount > Self.copiedBytes {
                 // Single writes wait for their copies, too.
-                guard await haveCopies(holders), !Task.isCancelled else { return left + indices[place...] }
+                guard await haveCopies(holders), !Task.isCancelled else { return left + indices[place...].map(Left.init) }
                 (holders, byteCount) = ([], 0)
             }
             let key = pairs[index].key, mark = peer.pendingRemovals.mark
@@ -81,7 +105,7 @@ extension UntypedCache {
             let content = pairs[index].value.map { Content.value($0, ttl: life, isFill: false) } ?? .tombstone()
             let stored = owner.writeNow(KeyOwner.Write(content: content), to: key)
             guard stored.status == .ok || stored.status == .superseded else {
-                left.append(index)
+                left.append(Left(index))
                 continue
             }
             for holder in stored.others where !holders.contains(holder) { holders.append(holder) }
@@ -101,9 +125,9 @@ extension UntypedCache {
     }
 
     /// Writes of keys that another peer owns, in one request after another: sent all at once they would fill the connection's queue.
-    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter) async -> [Int] {
+    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter) async -> [Left] {
         let isRemoval = pairs[0].value == nil
-        var rest = indices[...], left: [Int] = []
+        var rest = indices[...], left: [Left] = []
         while !rest.isEmpty {
             var bytes: [UInt8] = [], count = 0
             for index in rest.prefix(WireLimits.keysMax) {
@@ -121,11 +145,15 @@ extension UntypedCache {
                 if isRemoval { $0.flags = .tombstone }
             }
             guard case .success(let response) = answer, response.status == .ok, response.value.readableBytes == count else {
-                return left + rest
+                var unwritten = rest.map(Left.init)
+                if case .failure(let failure) = answer, [.closed, .timedOut].contains(failure) {
+                    for place in 0..<count { unwritten[place].mayBeWritten = true }
+                }
+                return left + unwritten
             }
             for (index, isLeft) in zip(rest, response.value.readableBytesView) {
                 guard isLeft == 0 else {
-                    left.append(index)
+                    left.append(Left(index))
                     continue
                 }
                 let key = pairs[index].key

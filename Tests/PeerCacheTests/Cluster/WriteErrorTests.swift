@@ -66,6 +66,16 @@ import Testing
         }
     }
 
+    /// The keys are sent once more alone, and nothing of that second attempt arrives.
+    @Test func anOwnerThatDoesNotAnswerMayHaveWrittenMany() async throws {
+        try await withOwner(requestTimeout: .milliseconds(500)) { core, cache, owner, _ in
+            let write = Task { try await cache.setMany([1: "a", 2: "b"]) }
+            try await eventually("it has the write") { owner.count(of: .setMany) == 1 }
+            try giveEverythingToAGhost(core)
+            try await expectError(.indeterminate) { try await write.value }
+        }
+    }
+
     /// Nobody keeps a value that is over when it comes, and nobody needs to.
     @Test func aValueWithoutTimeToLiveIsConfirmed() async throws {
         try await withCluster(of: 2) { peers in
