@@ -40,10 +40,10 @@ final class UntypedCache: Sendable {
     /// For what may load on another peer.
     let loadPatience: Patience
     let hasWarnedOfSize = Atomic(false)
-    /// ``CacheOptions/keysAreSecret`` of any registration: one without types leaves the options of a cache that others have told of as they are.
-    private let hidesKeys: Atomic<Bool>
+    /// Options that hold if any registration has set them: see ``adopt(_:)``.
+    private let hidesKeys = Atomic(false), throwsUnanswered = Atomic(false)
     var keysAreSecret: Bool { hidesKeys.load(ordering: .relaxed) }
-    func hideKeys() { hidesKeys.store(true, ordering: .relaxed) }
+    var throwsIfUnreachable: Bool { throwsUnanswered.load(ordering: .relaxed) }
     /// Clock of the last removal of a tag; 0: there was none. See ``tagGuard``.
     let tagsRemoved = Atomic<UInt64>(0)
     /// Loads of keys that this peer owns, and those for callers of this process alone.
@@ -68,7 +68,6 @@ final class UntypedCache: Sendable {
         self.loader = loader
         self.failure = failure
         self.votes = votes
-        hidesKeys = Atomic(options.keysAreSecret)
         keepsNear = failure == nil && options.nearLife > .zero
         copiesObjects = types.hasObjects && !options.sharesObjects
         afterlife = options.afterlife
@@ -82,6 +81,14 @@ final class UntypedCache: Sendable {
         loads = SingleFlight(cache: name, options, peer, counters)
         fallbackLoads = SingleFlight(cache: name, options, peer, counters)
         tier = failure == nil && votes == nil && options.tier != false ? peer.tier.map { CacheTier($0, peer, name) } : nil
+        adopt(options)
+    }
+
+    /// Takes over the options that protect sessions. A registration without types leaves all others as they are, also if another peer has told
+    /// of them.
+    func adopt(_ options: CacheOptions) {
+        if options.keysAreSecret { hidesKeys.store(true, ordering: .relaxed) }
+        if options.throwsIfUnreachable { throwsUnanswered.store(true, ordering: .relaxed) }
     }
 
     /// The numbers of a strict cache; nil: it is a fast one.

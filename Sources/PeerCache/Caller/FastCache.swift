@@ -97,7 +97,7 @@ extension FastCache {
 
     /// Nobody has said that the key has no value.
     private func checkAnswered() throws {
-        guard options.throwsIfUnreachable, cache.loader == nil else { return }
+        guard cache.throwsIfUnreachable, cache.loader == nil else { return }
         throw PeerCacheError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers")
     }
 
@@ -148,6 +148,7 @@ extension FastCache {
             case .ask(let owner) where owner == routing.me:
                 guard try await peer.hasHeardFormerOwners(of: key.hash) else { return .failed(.unsettled) }
                 guard let look = await cache.owner.look(at: key) else { return .failed(.refused(isAgreed: true)) }
+                if look.found == nil, !peer.life.speaksAsOwner { try checkAnswered() }
                 return .done(look.found)
             case .ask(let owner): return try await readHeld(key, at: owner, routing)
             case .askCopies(let silent):

@@ -95,7 +95,7 @@ extension LocalPeer {
             return (cache, true)
         }
         guard isNew else {
-            if options.keysAreSecret { cache.hideKeys() }
+            cache.adopt(options)
             return cache
         }
         if cache.copiesObjects {

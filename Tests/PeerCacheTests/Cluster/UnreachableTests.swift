@@ -35,6 +35,31 @@ import Testing
         }
     }
 
+    /// It owns all keys, and has none of their values.
+    @Test func aPeerThatSearchesDoesNotKnowWhatIsMissing() async throws {
+        let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
+        let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
+        peer.core.life.enter(.searching(peer.transport, waitingEnds: nil))
+        let alone = try Placement.build(members: [PlacementMember(id: peer.core.me)], digest: 1, ranks: 1)
+        peer.core.table.publish(Routing(placement: alone, me: peer.core.me, view: nil))
+        #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
+        #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
+    }
+
+    /// As a storage for sessions does that is made while its peer runs.
+    @Test func aCacheThatOthersHaveIntroducedThrowsToo() async throws {
+        try await withTestCluster(2, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
+            let options = CacheOptions(copies: 1, throwsIfUnreachable: true), other = cluster.peers[1]
+            _ = ByteCache(other, "sessions", options: options)
+            try await eventually("it is known") { cluster.peers[0].core.cache(named: "sessions") != nil }
+            let sessions = ByteCache(cluster.peers[0], "sessions", options: options)
+            try await cluster.settle()
+            let key = try #require((0..<255).first { other.core.table.routing.isOwned(sessions.core.hash([$0])) })
+            try await cluster.pause(other)
+            try await expectError(.peerUnreachable) { _ = try await sessions.get([key]) }
+        }
+    }
+
     /// On a busy machine such answers took all the time that was left.
     @Test func claimsWhoseAskersHaveGivenUpAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
