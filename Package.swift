@@ -203,7 +203,7 @@ let package = Package(
         .testTarget(
             name: "PeerCacheHummingbirdTests",
             dependencies: [
-                "PeerCacheHummingbird", "PeerCache", "PeerCacheCore",
+                "PeerCacheHummingbird", "PeerCache", "PeerCacheCore", "PeerCacheTesting", "PeerCacheTransport",
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOEmbedded", package: "swift-nio"),

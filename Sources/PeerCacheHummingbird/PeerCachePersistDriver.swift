@@ -37,7 +37,7 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// - Throws: `PersistError.duplicate` if the key has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value), places = try await Places(key, cache)
-        guard try await cache.get(places.other) == nil else { throw PersistError.duplicate }
+        guard try await !isHeld(places.other) else { throw PersistError.duplicate }
         try await cache.change(places.own) { held in
             guard held == nil else { throw PersistError.duplicate }
             return (isOver(expires) ? .keep : .store(bytes, ttl: expires), ())
@@ -54,8 +54,8 @@ public struct PeerCachePersistDriver: PersistDriver {
         if isOver(expires) { return try await remove(key: key) }
         let places = try await Places(key, cache)
         if let expires {
-            if places.isPlain, try await cache.get(places.hashed) == nil { return try await cache.set(places.plain, bytes, ttl: expires) }
-            let hasPlain = try await cache.get(places.plain) != nil
+            if places.isPlain, try await !isHeld(places.hashed) { return try await cache.set(places.plain, bytes, ttl: expires) }
+            let hasPlain = try await isHeld(places.plain)
             try await cache.set(places.hashed, bytes, ttl: expires)
             if hasPlain { try await cache.remove(places.plain) }
             return
@@ -63,7 +63,7 @@ public struct PeerCachePersistDriver: PersistDriver {
         for place in [places.other, places.own] {
             if try await cache.change(place, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
         }
-        guard try await cache.get(places.removal) == nil else { return }
+        guard try await !isHeld(places.removal) else { return }
         try await cache.change(places.own) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
 
@@ -95,9 +95,23 @@ public struct PeerCachePersistDriver: PersistDriver {
     private static let keyBytesMax = 1024
 
     private func find(_ places: Places) async throws -> ByteCache.Held? {
+        var unanswered: PeerCacheError?
         // The third time as it may have moved meanwhile.
-        for place in [places.hashed, places.plain, places.hashed] { if let held = try await cache.get(place) { return held } }
+        for place in [places.hashed, places.plain, places.hashed] {
+            do {
+                if let held = try await cache.get(place) { return held }
+            } catch let error as PeerCacheError where error.code == .peerUnreachable { unanswered = error }
+        }
+        if let unanswered { throw unanswered }
         return nil
+    }
+
+    /// For the other places of a key that is written. They are nearly always empty, so if their owner is silent and no copy has a value, the
+    /// write goes on.
+    private func isHeld(_ place: [UInt8]) async throws -> Bool {
+        do { return try await cache.get(place) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
+            return false
+        }
     }
 
     /// A value that expires at once is none.

@@ -3,6 +3,8 @@ import Foundation
 import Hummingbird
 import NIOCore
 import PeerCacheHummingbird
+import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
@@ -32,6 +34,32 @@ import Testing
         }
 
         func remove(_ key: String) async throws { try await cache.remove(Array(key.utf8)) }
+    }
+
+    /// The driver also looks where earlier versions store, and that place has another owner.
+    @Test func aSilentPeerFailsOnlySessionsOfItsOwn() async throws {
+        try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
+            let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, silent = cluster.peers[2]
+            try await cluster.settle()
+            let cache = ByteCache(silent, "persist").core, routing = silent.core.table.routing
+            /// Ids by whether the silent peer owns their hashes; it owns the ids themselves if it does not.
+            func ids(hashed: Bool) -> [String] {
+                (0..<500).map { "id \($0)" }.filter { id in
+                    routing.isOwned(cache.hash(Array(id.utf8))) != hashed
+                        && routing.isOwned(cache.hash([0xFF] + Cryptography.sha256(Array(id.utf8)))) == hashed
+                }
+            }
+            let new = ids(hashed: false), old = ids(hashed: true)[0]
+            try await EarlierDriver(cluster.peers[0]).set(old, "old")
+            try await cluster.pause(silent)
+            // At the same time: soon other peers own its keys.
+            async let set: Void = drivers[0].set(key: new[0], value: "set", expires: .seconds(60))
+            async let created: Void = drivers[0].create(key: new[1], value: "created", expires: .seconds(60))
+            async let found = drivers[0].get(key: old, as: String.self)
+            #expect(try await (set, created, found).2 == "old")
+            #expect(try await drivers[1].get(key: new[0], as: String.self) == "set")
+            #expect(try await drivers[1].get(key: new[1], as: String.self) == "created")
+        }
     }
 
     /// Every key that has a value.
