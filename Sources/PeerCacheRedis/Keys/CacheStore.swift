@@ -1,16 +1,26 @@
 internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
+internal import Synchronization
 
 /// A cache of the peer as the commands see it.
-struct CacheStore: KeyStore {
-    let cache: ByteCache
+final class CacheStore: KeyStore {
+    private let cache: ByteCache
+    /// Loaders of other peers show only when they fail.
+    private let hasLoadFailed = Atomic(false)
 
-    var loads: Bool { cache.loads }
+    init(cache: ByteCache) { self.cache = cache }
+
+    var loads: Bool { cache.loads || hasLoadFailed.load(ordering: .relaxed) }
 
     func get(_ key: [UInt8]) async throws -> HeldValue? { try await cache.get(key) }
 
-    func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] { try await cache.getMany(keys) }
+    func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
+        do { return try await cache.getMany(keys) } catch let error as PeerCacheError {
+            if [.loadFailed, .loadTimedOut].contains(error.code) { hasLoadFailed.store(true, ordering: .relaxed) }
+            throw error
+        }
+    }
 
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws { try await cache.set(key, value, ttl: ttl) }
 

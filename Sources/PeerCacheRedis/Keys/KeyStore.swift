@@ -13,7 +13,7 @@ enum KeyChange: Sendable, Hashable {
 
 /// What the commands need of one cache.
 protocol KeyStore: Sendable {
-    /// Whether reads of missing keys run a loader of this process.
+    /// Whether reads of missing keys are known to run a loader.
     var loads: Bool { get }
     func get(_ key: [UInt8]) async throws -> HeldValue?
     /// In the order of the keys.

@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCache
+import PeerCacheCore
 import Testing
 
 @testable import PeerCacheRedis
@@ -50,6 +51,26 @@ import Testing
                     try await one.expect("DBSIZE", .integer(0))
                 }
             }
+        }
+    }
+
+    /// The port does not know that another peer has a loader until it fails in a pipeline, whose keys are then asked for alone.
+    @Test func loadersOfOtherPeersThatFailRunOnceForEachKey() async throws {
+        struct Down: Error {}
+        try await withPorts(2) { peers, ports in
+            let loads = Lock([String]())
+            _ = peers[1].cache("zero", key: String.self, value: String.self) { key in
+                loads.withLock { $0.append(key) }
+                throw Down()
+            }
+            try await RespClient.connected(to: ports[0].address) { client in
+                for round in ["first", "second"] {
+                    try await client.send((0..<40).map { "GET \(round)\($0)\r\n" }.joined())
+                    for _ in 0..<40 { try await client.expectReply(.null) }
+                }
+            }
+            let second = loads.withLock { $0.filter { $0.hasPrefix("second") } }
+            #expect(!second.isEmpty && second.count == Set(second).count)
         }
     }
 
