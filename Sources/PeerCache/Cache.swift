@@ -102,7 +102,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// Removes a key. When this returns its owner no longer has it, and no load that began before can bring it back; near copies and further
     /// holders follow as with ``set(_:_:ttl:)``.
     ///
-    /// Call it after the database has committed. Throws as ``set(_:_:ttl:)``.
+    /// Use it for values that only the cache has; after a change in the data source, call ``invalidate(_:)-7ybs5``. Throws as
+    /// ``set(_:_:ttl:)``, and `.invalidConfiguration` if the cache has versions of its data source.
     public func remove(_ key: Key) async throws { try await remove(key, version: nil) }
 
     /// Removes a key of a cache whose codec is ``ValueCodec/versioned(by:)``, as of a version: that of the change or deletion in the data

@@ -62,7 +62,7 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public struct Region: Sendable, Hashable, Codable {
         /// As in ``CachePeerConfiguration/otherRegions``.
         public var name: String
-        /// There is a connection, and the last thing that was told has been confirmed.
+        /// Whether the region has answered within the last seconds.
         public var isReached: Bool
         /// For how long the oldest write waits that the region has not confirmed, in milliseconds; 0: none does. It may hold what was replaced here since.
         public var behindMilliseconds: Int64

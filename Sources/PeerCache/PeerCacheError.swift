@@ -26,7 +26,8 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let keyTooLong = Code(kind: .keyTooLong)
         /// A value is above the limit. `set` has removed the older one; after an `update` nothing has changed.
         public static let valueTooLarge = Code(kind: .valueTooLarge)
-        /// Another cache of the same name, here or on the key's owner, has another key type, value type or codec. Nothing happened.
+        /// Another cache of the same name, here or on the key's owner, has another key type, value type or codec; or a peer runs an earlier
+        /// version of PeerCache that lacks the operation. Nothing happened.
         public static let incompatibleCache = Code(kind: .incompatibleCache)
         /// The loader threw on another peer. It is not run a second time because of that.
         public static let loadFailed = Code(kind: .loadFailed)
