@@ -5,17 +5,19 @@ internal import PeerCacheTransport
 extension Cache {
     /// As ``get(_:)`` with this loader in place of the cache's: use it where the loader needs what only the caller has.
     ///
-    /// `load` runs in this process, on the caller's actor, and never after this call has returned. Only one loader runs for a key in the whole
-    /// cluster; other callers get its result. If its caller is cancelled or dies, the next one loads with its own closure, and beside one that takes
-    /// longer than half of ``CacheOptions/loadTimeout`` a second one does. A write or removal that comes meanwhile wins.
+    /// `load` runs in this process, on the caller's actor, and never after this call has returned. Only one loader runs for a key in the
+    /// whole cluster; other callers get its result. If the caller whose closure runs is cancelled or dies, the closure of another caller
+    /// runs. If a closure takes longer than half of ``CacheOptions/loadTimeout``, a second one begins beside it. A write or removal that
+    /// comes meanwhile wins.
     ///
-    /// - Throws: the error of `load`, when it ran for this call and no expired value stands in; otherwise as ``get(_:)``.
+    /// - Throws: the error of `load`, if it ran for this call and no expired value can be returned instead; otherwise as ``get(_:)``.
     @inlinable
     public func getOrLoad(_ key: Key, load: () async throws -> Value?) async throws -> Value? {
         try await getOrLoad(key) { _ in Loaded(try await load()) }
     }
 
-    /// As the other `getOrLoad`. The loader is told the value that it replaces, nil if there is none, and decides more than the value: see ``Loaded``.
+    /// As the other `getOrLoad`. `load` gets the old value, or nil if there is none. It returns a ``Loaded``, which also says how long and
+    /// whether to store the new value.
     @inlinable
     public func getOrLoad(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         if let value = nearValue(key) { return value }

@@ -1,5 +1,6 @@
 extension Cache {
-    /// Some of the keys that have values, and where to go on. For tools and clean-ups: it looks at everything that the peers hold.
+    /// One page of the keys that have values, and the cursor of the next page. For tools and clean-ups: it looks at everything that the
+    /// peers hold.
     ///
     /// ```swift
     /// var cursor: Int? = 0
@@ -10,16 +11,18 @@ extension Cache {
     /// }
     /// ```
     ///
-    /// Whatever is held from the first call to the last comes at least once, also while peers come and go. What comes, goes or is evicted meanwhile may
-    /// or may not. A key can come twice if the same cursor is used again.
+    /// If a key is held from the first call to the last, it is listed at least once, even while peers join and leave. If it is added,
+    /// removed or evicted meanwhile, it may be missing. If a cursor is used again, a key can be listed twice.
     ///
-    /// One request to every member, or a few while keys are handed over; in strict caches also one to the voters of each key that not all of them
-    /// have. A page has some hundred to some thousand keys, or none before the end if the cache has few among many others.
+    /// A page costs one request to every member, or a few while keys are handed over. In strict caches, a key that some of its voters lack
+    /// costs a further request to its voters. A page has some hundred to some thousand keys. If the cache has few keys beside those of
+    /// other caches, a page before the last can be empty.
     ///
     /// - Parameter cursor: 0, or the `next` of an earlier page, of any peer.
     /// - Returns: the keys in no order; `next` is nil at the end.
-    /// - Throws: `.peerUnreachable` when a member does not answer within the request timeout, `.quorumUnavailable`, `.incompatibleCache` while a
-    ///   member runs a version of the library without this, `.overloaded`, `.notRunning`, `.shuttingDown`; `CancellationError`.
+    /// - Throws: `.peerUnreachable` when a member does not answer within the request timeout, `.quorumUnavailable`, `.incompatibleCache`
+    ///   while a member runs an earlier version of PeerCache that cannot list keys, `.overloaded`, `.notRunning`, `.shuttingDown`;
+    ///   `CancellationError`.
     public func keys(from cursor: Int = 0) async throws -> (keys: [Key], next: Int?) {
         do {
             try await core.prepare()

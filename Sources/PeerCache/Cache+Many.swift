@@ -5,13 +5,13 @@ internal import PeerCacheTransport
 extension Cache {
     /// The values of those keys that have one. Equal keys are asked for once. One request per owner and 1,024 keys.
     ///
-    /// Each owner, this peer included, loads what is missing 64 keys at a time, and the call goes on as long as loads end: its duration has no
-    /// other bound.
+    /// Each owner, this peer included, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. The call has no timeout of its
+    /// own: it goes on as long as loads keep finishing.
     ///
     /// Values of type `ByteBuffer` may share the memory of one answer, some 200 KiB at most: copy one that is to be kept for long.
     ///
-    /// - Throws: as ``get(_:)``; the first error, after all have ended. `.ambiguousKeys` if Swift holds two of the strings for equal that are different
-    ///   keys by their bytes, and one has a value: a dictionary would give it to both.
+    /// - Throws: as ``get(_:)``; the first error, after all reads have ended. `.ambiguousKeys` if two strings are equal in Swift but differ
+    ///   in their bytes, and one of them has a value: the dictionary would return it for both.
     @inlinable
     public func getMany(_ keys: some Sequence<Key>) async throws -> [Key: Value] {
         // Inlinable, as what is generic here costs some hundred nanoseconds for each key unless it is specialised in the caller's module.
@@ -114,8 +114,8 @@ extension Cache {
 }
 
 extension Cache {
-    /// Stores many values. One request for each owner and 1,024 keys, where nothing else has to confirm a write; otherwise as ``set(_:_:ttl:)`` for each, 64 at a
-    /// time.
+    /// Stores many values. If nothing but the owner has to confirm a write, this takes one request for each owner and 1,024 keys. Otherwise
+    /// each value is written as by ``set(_:_:ttl:)``, 64 at a time.
     ///
     /// - Throws: as ``set(_:_:ttl:)``: the first error. The others may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {

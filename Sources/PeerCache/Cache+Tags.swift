@@ -17,11 +17,11 @@ extension Cache {
         do { try await write(key, value, ttl: ttl, tags: try core.tagNames.tags(tags)) } catch { throw core.failed(error) }
     }
 
-    /// Removes what has a tag, on all peers: when this returns, every such value that is older than this call is a miss, and no running load stores
-    /// one. Two requests to every member, whatever the number of values; their memory is used again by and by.
+    /// Removes the values that have a tag, on all peers. When this returns, every such value that is older than this call is a miss, and no
+    /// running load stores one. Two requests to every member, whatever the number of values; their memory is freed gradually.
     ///
-    /// Near copies of all values are made anew. Tags share places in a table: with thousands of removals in a value's life, it can be a miss although
-    /// none of its tags was removed, never the other way round.
+    /// The call also voids all near copies of this cache. Tags are hashed into a table of fixed size. So if thousands of tags are removed
+    /// in a value's life, the value can be a miss although none of its own tags was removed. A value with a removed tag is always a miss.
     ///
     /// - Throws: `.indeterminate` when a member does not answer within the request timeout; call again. Otherwise as ``set(_:_:ttl:)``.
     public func removeAll(tagged tag: String) async throws {

@@ -10,18 +10,21 @@ extension Cache {
     /// let last = try await jobs.update(id) { value in defer { value = nil }; return value }                     // get and remove
     /// ```
     ///
-    /// Two requests when another peer owns the key, and two more each time that another write came first. For fast caches: no update is lost
-    /// while the owner lives or hands its keys over. If it crashes the last ones can be; with ``CacheOptions/ackedBy`` 2 of 3 copies that takes two crashes.
+    /// If another peer owns the key, this takes two requests, and two more each time that another write comes first. It works in fast
+    /// caches only. No update is lost while the owner lives or hands its keys over. If the owner crashes, the last updates can be lost;
+    /// with 3 copies and ``CacheOptions/ackedBy`` 2, only two crashes can lose them.
     ///
     /// - Parameters:
     ///   - key: whose value to change.
-    ///   - ttl: time to live from now on. Nil: the end of the old value stays, and a new one gets the cache's ttl. Its tags stay in any case.
-    ///   - change: gets the fresh value, nil if there is none, and leaves the new one, or nil to remove it. May run several times; the last run
-    ///     counts. Must be quick, as others write meanwhile. What it throws is passed on, and nothing happened.
+    ///   - ttl: time to live from now on. If it is nil, a changed value expires when the old one would have, and a new value gets the
+    ///     cache's ttl. The value keeps its tags in any case.
+    ///   - change: gets the fresh value, nil if there is none, and leaves the new one, or nil to remove it. May run several times; the last
+    ///     run counts. Must be quick, as others write meanwhile. If it throws, the value stays as it was, and the caller gets the error.
     /// - Returns: what `change` returned.
-    /// - Throws: as ``set(_:_:ttl:)``, and `.indeterminate` where a `set` would be sent again: the change may have taken effect, once.
-    ///   `.invalidConfiguration` in strict caches, and for a removal in caches with versions of their source; `.overloaded` when others changed
-    ///   the key first for the whole request timeout; `.incompatibleCache` while the owner runs a version of the library without this.
+    /// - Throws: as ``set(_:_:ttl:)``, but an unconfirmed change is not sent again: after `.indeterminate` it may have taken effect, once.
+    ///   `.invalidConfiguration` in strict caches, and for a removal in caches with versions of their source; `.overloaded` if other writes
+    ///   kept coming first for the whole request timeout; `.incompatibleCache` while the owner runs an earlier version of PeerCache that
+    ///   lacks `update`.
     public func update<Result>(
         _ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result
     ) async throws -> Result {
@@ -40,9 +43,11 @@ extension Cache {
         }
     }
 
-    /// The fresh value of a key, which lives for `ttl` from now on: in place of `get` it lets sessions live as long as they are used. Loads nothing.
+    /// Returns the fresh value of a key, and lets it live for `ttl` from now on. Use it in place of `get` to keep sessions alive as long as
+    /// they are used. Loads nothing.
     ///
-    /// One request when another peer owns the key, and one more, with the value, when an eighth of its life is over or it has to end sooner.
+    /// If another peer owns the key, this takes one request. A second request writes the value again, but only if its remaining life is
+    /// longer than `ttl`, or at most seven eighths of `ttl`.
     ///
     /// - Parameters:
     ///   - key: whose value to read.

@@ -26,9 +26,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     /// The value of a key, or nil when it has none: the loader returned nil, or there is no loader and nothing is held.
     ///
-    /// A near hit neither suspends nor allocates nor decodes. Otherwise one request to the key's owner at most; a miss there runs the loader
-    /// once for all peers that wait. If the owner does not answer, another holder does, and at last the loader runs here and its value is
-    /// returned but not stored.
+    /// A near hit neither suspends nor allocates nor decodes. Otherwise one request to the key's owner at most; a miss there runs the
+    /// loader once for all peers that wait. If the owner does not answer, another holder does. If no holder answers, the loader runs here,
+    /// and its value is returned but not stored.
     ///
     /// - Throws: the loader's own error when it ran in this process, `.loadFailed` with its description when it ran on another peer;
     ///   `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.encodingFailed` (of what the loader brought), `.incompatibleCache`,
@@ -40,10 +40,12 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         return try await find(key)
     }
 
-    /// The value of a key if the cluster holds a fresh one. As ``get(_:)``, but it neither runs a loader nor waits for one, so nil says nothing of the data
-    /// source; a tier is asked, too. Without loader and tier both return the same.
+    /// The value of a key if the cluster holds a fresh one. As ``get(_:)``, but it neither runs a loader nor waits for one, so nil does not
+    /// mean that the data source lacks the key. The tier is asked, if there is one. In a cache without a loader and a tier, both methods
+    /// return the same.
     ///
-    /// A near hit as with `get`; otherwise the key's owner is asked, or the voters of a strict cache, and no near copy is made.
+    /// If this process has a near copy, that is returned. Otherwise the key's owner is asked, or the voters of a strict cache. No near copy
+    /// is made.
     ///
     /// - Throws: `.keyTooLong`, `.overloaded`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`, `.notRunning`, `.shuttingDown`; in
     ///   strict caches `.quorumUnavailable`; `CancellationError`.
@@ -65,17 +67,18 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     // MARK: Writing
 
-    /// Stores a value under a key. The key's owner has it when this returns, and ``CacheOptions/ackedBy`` holders in all. Near copies of the
-    /// older value on other peers go within milliseconds, after ``CacheOptions/nearFor`` at the latest; further holders follow.
+    /// Stores a value under a key. When this returns, ``CacheOptions/ackedBy`` holders have it, the key's owner among them; the other
+    /// holders get it later. Other peers drop their near copies of the older value within milliseconds, after ``CacheOptions/nearFor`` at
+    /// the latest.
     ///
     /// - Parameters:
     ///   - key: where to store it.
     ///   - value: what to store.
     ///   - ttl: time to live instead of the cache's; zero or less: expired at once.
     /// - Throws: `.keyTooLong`, `.encodingFailed`, `.overloaded`, `.peerUnreachable`, `.incompatibleCache`, `.invalidConfiguration`,
-    ///   `.notRunning`, `.shuttingDown`: nothing happened. `.valueTooLarge`: an older value was removed. `.indeterminate`, and
-    ///   `CancellationError` once it was sent: it may take effect now, later or never; in fast caches not later than the request timeout after it was sent, also when the owner was
-    ///   stopped and goes on. Set again, or remove.
+    ///   `.notRunning`, `.shuttingDown`: nothing happened. `.valueTooLarge`: an older value was removed. `.indeterminate`, or
+    ///   `CancellationError` after the write was sent: it may take effect now, later or never, so set the value again or remove it. In fast
+    ///   caches it cannot take effect later than the request timeout after it was sent, even if the owner was suspended and resumes.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.set, since: began) }
@@ -106,9 +109,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// ``set(_:_:ttl:)``, and `.invalidConfiguration` if the cache has versions of its data source.
     public func remove(_ key: Key) async throws { try await remove(key, version: nil) }
 
-    /// Removes a key of a cache whose codec is ``ValueCodec/versioned(by:)``, as of a version: that of the change or deletion in the data
-    /// source. Of what is held only lower and equal versions go, and as long as the removal is remembered (10 minutes, if memory allows) no
-    /// lower version is stored.
+    /// Removes a key of a cache whose codec is ``ValueCodec/versioned(by:)``, given the version of the change or deletion in the data
+    /// source. The held value is removed only if its version is lower or equal. As long as the removal is remembered (10 minutes, if memory
+    /// allows), no lower version is stored.
     ///
     /// Throws as ``remove(_:)``; `.invalidConfiguration` when the cache has no versions.
     public func remove(_ key: Key, sourceVersion: UInt64) async throws { try await remove(key, version: sourceVersion) }
@@ -134,7 +137,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     }
 
     /// Empties the whole cache on all peers: every entry older than this call is a miss from now on, and no running load stores its value.
-    /// O(members) requests; memory is given back by and by.
+    /// O(members) requests; memory is freed gradually.
     ///
     /// - Throws: `.indeterminate` when a member does not answer within the request timeout; call again. Otherwise as ``set(_:_:ttl:)``.
     public func removeAll() async throws {
@@ -146,8 +149,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     // MARK: Looking
 
-    /// Where a key lives and how fresh it is. One request to the owner, when that is another peer, and if it does not answer to the other
-    /// holders; loads nothing.
+    /// Where a key lives and how fresh it is. If another peer owns the key, this takes one request to it; if it does not answer, the other
+    /// holders are asked. Loads nothing.
     ///
     /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown`; `CancellationError`.
     public func explain(_ key: Key) async throws -> KeyExplanation {

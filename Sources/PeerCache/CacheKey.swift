@@ -4,7 +4,7 @@ public import Foundation
 
 /// A type that can be the key of a cache: it has a byte form that is equal on all peers, and can be made from it.
 ///
-/// Conforming: `String`, `Int`, `UInt64`, `UUID`, `[UInt8]`, and by one empty extension every `RawRepresentable` of those:
+/// Conforming: `String`, `Int`, `UInt64`, `UUID`, `[UInt8]`, and every `RawRepresentable` of those that declares the conformance:
 /// ```swift
 /// struct UserID: RawRepresentable, CacheKey { var rawValue: Int }
 /// ```
@@ -17,8 +17,8 @@ public protocol CacheKey: Hashable, Sendable {
 }
 
 extension String: CacheKey {
-    /// Its UTF-8 as it is. Strings that Swift holds for equal in different Unicode normal forms ("é" as one scalar or as two) are different
-    /// keys: normalise what comes from outside.
+    /// Its UTF-8 as it is. Two Unicode normal forms of one text ("é" as one scalar or as two) are equal in Swift, but are different keys.
+    /// So normalise keys that come from outside.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         if let result = try utf8.withContiguousStorageIfAvailable({ try body(UnsafeRawBufferPointer($0)) }) { return result }

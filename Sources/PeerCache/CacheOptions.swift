@@ -2,63 +2,71 @@ internal import PeerCacheCore
 
 /// How one cache behaves. Give a cache the same options on all peers.
 public struct CacheOptions: Sendable, Hashable {
-    /// Time to live of an entry, from its write, for loads from the load's start; nil: until evicted. Default nil. Zero or less: every
-    /// entry is expired at once. Above four years it counts as four years. An entry ends up to 64 ms early, the step of the store's clock: a
-    /// shorter life may be over at once.
+    /// Time to live of an entry, counted from its write, or from the start of its load; nil: until evicted. Default nil. Zero or less:
+    /// every entry is expired at once. Above four years it counts as four years. An entry ends up to 64 ms early, the step of the store's
+    /// clock: a shorter life may be over at once.
     public var ttl: Duration?
     /// Peers that hold each entry (N), 1...7. Default 2: a killed peer's keys are answered from their copies.
     public var copies: Int
-    /// Holders asked by a read (R). More than 1 only in strict caches: `readFrom` + `ackedBy` above `copies`. Then no read returns what a
-    /// completed write has replaced or removed, whatever crashes or is cut off; in return reads and writes need that many holders, and such
-    /// a cache keeps no near copies unless ``nearFor`` says so. Recommended: 3 copies, 2, 2. Default 1.
+    /// Holders asked by a read (R). More than 1 only in strict caches: `readFrom` + `ackedBy` above `copies`. In a strict cache no read
+    /// returns a value that a completed write has replaced or removed, whatever crashes or is cut off. In return, reads need `readFrom`
+    /// holders and writes `ackedBy`, and the cache keeps no near copies unless ``nearFor`` is set. Recommended for strict caches:
+    /// `copies: 3, readFrom: 2, ackedBy: 2`. Default 1.
     public var readFrom: Int
-    /// Holders that have stored a write before it returns (W), the owner among them; with fewer holders in the cluster, all of them. In
-    /// strict caches fewer holders are an error. Default 1.
+    /// Holders that have stored a write before it returns (W), the owner among them. If the cluster has fewer holders, a fast cache waits
+    /// for all of them, and a strict cache throws. Default 1.
     public var ackedBy: Int
     /// How long a decoded object of any key may be used in this process without asking the owner; zero: no near copies. Default nil: 1 s, but
     /// none when `readFrom` + `ackedBy` > `copies`, as a near hit asks nobody.
     ///
-    /// Owners tell who has near copies of what is written, removed or loaded again, within milliseconds; a reader that may have missed
-    /// something uses no copy of that owner. This is the bound on staleness for what is left: an owner that is cut off and does not know it.
+    /// If a key is written, removed or loaded again, its owner tells the processes that have near copies within milliseconds. If a process
+    /// may have missed such a message, it uses no near copy from that owner. So `nearFor` limits staleness only if an owner is cut off and
+    /// does not know it.
     public var nearFor: Duration?
-    /// One near hit in so many (rounded up to a power of two) is compared with what the key's owner holds, 0...1,000,000,000; 0: none. The
-    /// snapshot tells how many were older. Default 4,096; at most 640 requests per second.
+    /// One in this many near hits is compared with the value at the key's owner, 0...1,000,000,000, rounded up to a power of two; 0: none.
+    /// ``CachePeer/snapshot()`` says how many were outdated. Default 4,096; at most 640 requests per second.
     public var nearSampling: Int
-    /// The most memory that this peer's store gives to the cache's values, with what each entry costs (<doc:Memory>), at least 1 MiB; nil:
-    /// as much as the other caches leave. A ceiling and not a reserve. Values larger than it are not stored; near copies do not count. A peer
-    /// has it for 64 caches at most: the next fails with `.invalidConfiguration`. Need not be equal on all peers. Default nil.
+    /// The most memory that this peer's store gives to the cache's values, including the overhead of each entry (<doc:Memory>), at least 1
+    /// MiB; nil: as much as the other caches leave. A ceiling and not a reserve. Values larger than it are not stored; near copies do not
+    /// count. At most 64 caches of a peer can have this limit: a further one fails with `.invalidConfiguration`. Need not be equal on all
+    /// peers. Default nil.
     public var memoryMax: CachePeerConfiguration.ByteCount?
-    /// A loader that takes longer is cancelled, fails its waiters and frees the key, 1 ms...10 min. One that does not heed the cancellation
-    /// counts for ``CachePeerConfiguration/Limits/loadsMax`` until it ends, and with as many of those no cache loads anything
-    /// (`loaders_running`, `loads_refused_total` and a warning tell): give calls inside a loader a timeout of their own. Default 10 s.
+    /// How long a loader may take, 1 ms...10 min. After that it is cancelled, the reads that wait for it fail, and the key can be loaded
+    /// again. If a loader ignores the cancellation, it counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it ends. If such
+    /// loaders reach that limit, no cache loads anything; `loaders_running`, `loads_refused_total` and a warning show that. So give the
+    /// calls inside a loader a timeout of their own. Default 10 s.
     public var loadTimeout: Duration
-    /// From this share of its time to live on (0..<1) a read of a value also has it loaded again, behind the read: keys that are read all the time
-    /// never wait for the loader. The moment lies between the share and halfway to the end, and differs from key to key. Default nil: never.
+    /// If this share (0..<1) of a value's time to live is over, a read also starts a new load in the background. So reads of frequently
+    /// used keys never wait for the loader. The exact moment differs from key to key: it lies between this share and halfway from there to
+    /// the expiry. Default nil: never.
     public var refreshAt: Double?
-    /// So long after its time to live a value may stand in for a loader that fails, does not end or is slow (``softTimeout``), up to 365 days. What
-    /// was removed never stands in. Such values take memory like others. Default zero.
+    /// How long after its expiry a value may be returned if the loader fails, times out or is slow (``softTimeout``), up to 365 days. A
+    /// removed value is never returned. Expired values take memory like others. Default zero.
     public var staleFor: Duration
-    /// So long a read waits for the loader where an expired value can stand in; the load goes on. Default nil: until it ends. Zero: not at all.
+    /// How long a read waits for the loader if it can return an expired value instead; the load goes on. Default nil: the read waits until
+    /// the load ends. Zero: it does not wait.
     public var softTimeout: Duration?
-    /// So long it is remembered that the loader returned nil for a key, up to 365 days. Default zero: each read asks the loader again.
+    /// How long the cache remembers that the loader returned nil for a key, up to 365 days. Default zero: each read asks the loader again.
     public var absentFor: Duration
-    /// Whether the cache uses ``CachePeerConfiguration/tier``. Strict caches cannot: what the tier has proves nothing. Default nil: it does if there is
-    /// one and the cache is not strict.
+    /// Whether the cache uses ``CachePeerConfiguration/tier``. Strict caches cannot: the tier could return a value that was replaced.
+    /// Default nil: a fast cache uses the tier if there is one.
     public var tier: Bool?
     /// What ``CachePeerConfiguration/otherRegions`` hear of writes. Strict caches never tell them anything. Default `.removals`.
     public var acrossRegions: AcrossRegions
-    /// How far the database that the loader asks may be behind those of ``CachePeerConfiguration/otherRegions``, up to ten minutes: what is loaded so soon
-    /// after a removal is loaded again when that time is over. Without effect where there are no other regions. Default 5 s.
+    /// How far the database that the loader asks may be behind those of ``CachePeerConfiguration/otherRegions``, up to ten minutes. If a
+    /// value is loaded within this time after a removal, it is loaded again when that time is over. Without effect where there are no other
+    /// regions. Default 5 s.
     public var sourceLag: Duration
-    /// Of values that are objects of a class: whether all readers of this process may get the same one. Set it if no object is ever changed after it
-    /// was made: then near copies need no decoding. Without effect for other values. Default false: each read decodes an object of its own.
+    /// Whether all readers of this process may get the same object, if the values are objects of a class. Set it if no object is ever
+    /// changed after it was made: then near copies need no decoding. Without effect for other values. Default false: each read decodes an
+    /// object of its own.
     public var sharesObjects: Bool
-    /// Set it if the keys are secret, as the ids of sessions are. Such keys are in no page, log, span or text of an error.
-    /// They are stored as they are: give the cache hashes of them. Default false.
+    /// Set it if the keys are secret, as the ids of sessions are. Such keys are in no page, log, span or text of an error. The cache still
+    /// stores keys as they are, so pass it hashes of the secrets. Default false.
     public var keysAreSecret: Bool
-    /// By up to this share of ``ttl`` (0..<1) a value ends sooner, so that what was stored together does not end together. Key and moment decide by how much,
-    /// for all copies alike. Without effect where a call or a loader names a time to live of its own, for ``Cache/touch(_:ttl:)``, and for what clients of Redis
-    /// and storages of sessions write. Default 0.
+    /// Each value expires sooner by up to this share of ``ttl`` (0..<1), so that values that were stored together do not expire together.
+    /// The amount depends on the key and the moment, and is the same for all copies. It has no effect on a time to live that a call or a
+    /// loader passes, on ``Cache/touch(_:ttl:)``, or on writes of Redis clients and session storages. Default 0.
     public var ttlJitter: Double
     /// Whether a read throws `.peerUnreachable` if no peer that could have the value answers, in place of returning nil. For caches without a loader whose
     /// values are nowhere else, such as sessions: otherwise a user can seem to be logged out while an instance is lost or starts. Default false.

@@ -7,10 +7,10 @@ extension CachePeer {
     /// How often a peer takes a new id before it gives up.
     private static let newIDsMax = 3
 
-    /// Runs the peer: listens, joins the cluster, answers. Returns after ``stop()`` or graceful shutdown, during which it tells the others that it
-    /// leaves, still answers for `leaveGrace`, and waits for at most `handOverTimeout` until its successors have what only it holds, or three
-    /// seconds when all others leave, too. A cancelled task makes it leave at once: what only it held is lost, and the log says how much. A peer
-    /// runs once.
+    /// Runs the peer: listens, joins the cluster, answers. Returns after ``stop()`` or a graceful shutdown. The peer then tells the others
+    /// that it leaves, and still answers for `leaveGrace`. It waits until its successors have the values that only it holds: for
+    /// `handOverTimeout` at most, or three seconds if all others leave, too. If the task is cancelled, the peer leaves at once; these
+    /// values are lost, and the log has their number. A peer runs once.
     ///
     /// - Throws: `.addressUnavailable` with the system's error; `.invalidConfiguration` of a cache registered before; `.alreadyRunning`;
     ///   `.duplicateIdentity` when other processes have taken its ids again and again.

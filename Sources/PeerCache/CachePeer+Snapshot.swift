@@ -23,14 +23,14 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         public var nearHits: UInt64
         /// Near hits that were compared with what the key's owner held (``CacheOptions/nearSampling``).
         public var nearSamples: UInt64
-        /// Those whose owner held something newer at the time of the hit, or a removal.
+        /// Sampled near hits for which the owner had a newer value or a removal at the time of the hit.
         public var nearStale: UInt64
-        /// Stale near hits in a million, as far as sampled; nil: none was.
+        /// Stale near hits in a million, by the samples; nil: there are no samples.
         public var nearStalePPM: Double? { nearSamples == 0 ? nil : Double(nearStale) * 1_000_000 / Double(nearSamples) }
         /// Reads answered by this peer's store.
         public var ownHits: UInt64
-        /// Reads answered by another peer, which may have loaded the value for that. The share of reads that loaded is ``loads`` of all peers
-        /// by the reads of all.
+        /// Reads answered by another peer, which may have loaded the value for that. ``loads`` divided by the reads, both added up over all
+        /// peers, is the share of reads that ran a loader.
         public var peerHits: UInt64
         /// Reads that were loaded here or had no value. Those that threw are counted nowhere.
         public var misses: UInt64
@@ -58,15 +58,16 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
         public var bytes: Int
     }
 
-    /// Another region, which this peer tells what is written to it.
+    /// Another region, to which this peer reports its writes.
     public struct Region: Sendable, Hashable, Codable {
         /// As in ``CachePeerConfiguration/otherRegions``.
         public var name: String
         /// Whether the region has answered within the last seconds.
         public var isReached: Bool
-        /// For how long the oldest write waits that the region has not confirmed, in milliseconds; 0: none does. It may hold what was replaced here since.
+        /// Age of the oldest write that the region has not confirmed, in milliseconds; 0: there is none. The region may still hold values
+        /// that were replaced here within that time.
         public var behindMilliseconds: Int64
-        /// Keys that it is still to be told.
+        /// Written keys that this peer still has to report to the region.
         public var keysWaiting: Int
     }
 
@@ -104,19 +105,21 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
     public var sharersDisplaced: UInt64
     /// Writes of this process that their owner, another peer, has confirmed and not copied to the other holders yet.
     public var journalEntries: Int
-    /// Such writes that were not noted for lack of room, or that no successor of a dead owner could be told of: an older value may come back.
+    /// Such writes that this process had no room to remember, or could not report to the successor of a dead owner. An older value may come
+    /// back for these keys.
     public var journalOverflows: UInt64
     /// Slots that this peer takes over and has not fetched completely.
     public var slotsUnsettled: Int
     /// Slots that it no longer holds and keeps until the new owner has fetched them.
     public var slotsOwed: Int
-    /// Slots of which another holder missed a write and has not been told so yet. When it has, they are among its ``slotsUnsettled``.
+    /// Slots of which another holder missed a write and has not been told so yet. After that, they count among that holder's
+    /// ``slotsUnsettled``.
     public var slotsDirty: Int
     /// Slots of strict caches on which this peer does not vote yet.
     public var slotsSilent: Int
     /// Loaders that run now, of all caches, also those whose callers have given up: at most `limits.loadsMax`.
     public var loadersRunning: Int
-    /// The other regions, by name; nil: encoded by a version that knows none.
+    /// The other regions, by name; nil: the snapshot was encoded by a version of PeerCache without regions.
     public var regions: [Region]?
     /// Calls to other peers.
     public var peerRequests: UInt64
@@ -126,14 +129,16 @@ public struct PeerSnapshot: Sendable, Hashable, Codable {
 
 /// Whether this peer takes part in its cluster, as far as it knows that.
 ///
-/// A peer that has tried the addresses of its discovery (for at most ten seconds) and found nobody is ready, alone. With `.dns` only once DNS has
-/// this peer's own address: caches of name servers may not know yet who else has just started. If DNS never has it, or does not know the names of
-/// `discovery`, the peer is ready after 40 seconds. But not as long as discovery fails in another way, nor as long as a peer at one of the addresses is of
-/// another `cluster`, has another `security`, or a clock far off. Deploys wait for it before the next peer goes: then no keys are lost.
+/// If a peer has tried the addresses of its discovery (for at most ten seconds) and found nobody, it is ready, alone. With `.dns` it also
+/// waits until DNS has its own address, as name servers may not know yet which other peers have just started. If DNS never has that
+/// address, or does not know the names of `discovery`, the peer is ready after 40 seconds. The peer is not ready while discovery fails in
+/// another way, or while a peer at one of the addresses has another `cluster`, another `security`, or a clock that is far off. Let a deploy
+/// wait until the new peer is ready before it stops the next one: then no keys are lost.
 ///
-/// One that has lost the connection to a placed member is not ready, until it is back or the member is dropped (ten seconds for a vanished
-/// host), nor is one with too few others for its strict caches, nor one that takes over what a dead peer held: after such a death no
-/// instance may be ready. So this is for startup probes, and not to decide which instances get requests.
+/// If a peer has lost the connection to a member that holds slots, it is not ready until the connection is back or the member is dropped
+/// (ten seconds for a vanished host). Nor is it ready while there are too few peers for its strict caches, or while it takes over the keys
+/// of a dead peer. After a peer has died, all others can be unready at once. So use this for startup probes, and not to decide which
+/// instances get requests.
 public struct PeerReadiness: Sendable, Hashable, Codable {
     /// Whether the peer takes part: there are no ``reasons`` against it.
     public var isReady: Bool
@@ -168,7 +173,8 @@ extension CachePeer {
             peerErrors: core.counters.value(.peerErrors))
     }
 
-    /// Whether this peer takes part: it runs, it is connected to every placed member, and it has gathered what it holds.
+    /// Whether this peer takes part: it runs, it is connected to every member that holds slots, and it has fetched the values of its own
+    /// slots.
     public var readiness: PeerReadiness { PeerReadiness(core, transport) }
 }
 

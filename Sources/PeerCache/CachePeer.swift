@@ -68,7 +68,8 @@ public final class CachePeer: Service, Sendable {
     /// This peer's id: 32 hexadecimal digits, new at every start; another one after ``PeerEvent/duplicateIdentity(old:new:)``.
     public var id: String { core.me.description }
 
-    /// The address that other peers dial, as `host:port`; nil until the peer listens, and of an observer. With `bind.port` 0 a new id has a new port.
+    /// The address that other peers dial, as `host:port`; nil until the peer listens, and always nil for an observer. If `bind.port` is 0,
+    /// the port changes when the peer draws a new id.
     public var address: String? { transport.view.flatMap { $0.member(core.me)?.record.address.description } }
 
     var transport: PeerTransport { identity.withLock { $0.transport } }
@@ -76,9 +77,10 @@ public final class CachePeer: Service, Sendable {
     /// A cache by its name: a typed handle, the same one for the same name and types. The loader runs on the peer that owns the key; nil from
     /// it means that the key does not exist. Without a loader a miss is nil.
     ///
-    /// Register strict caches on all peers. Values of fast ones are also kept by peers that have not registered them, and loaded by those that
-    /// ask. Impossible options make ``run()`` and every operation of the cache that can throw do so with `.invalidConfiguration`; a name that is
-    /// taken by other types, `.incompatibleCache`. The first registration's options and loader stay.
+    /// Register strict caches on all peers. If a peer has not registered a fast cache, it keeps its share of the values all the same, and
+    /// the peer that asks for a missing value loads it. If the options are invalid, ``run()`` and the cache's throwing operations throw
+    /// `.invalidConfiguration`. If the name is registered with other types, these operations throw `.incompatibleCache`. The first
+    /// registration's options and loader stay.
     ///
     /// - Parameters:
     ///   - name: 1...128 bytes of UTF-8.
@@ -98,8 +100,9 @@ public final class CachePeer: Service, Sendable {
             })
     }
 
-    /// A cache whose loader decides more than the value: see ``Loaded``. It is told the value that it replaces, nil if there is none; return that again
-    /// when the data source says "not modified". Otherwise as the cache of a loader that returns a value.
+    /// A cache whose loader returns a ``Loaded``, which also says how long and whether to store the value. The loader gets the old value,
+    /// or nil if there is none; if the data source says "not modified", return the old value. The other parameters are those of a cache
+    /// with a plain loader.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
@@ -116,8 +119,8 @@ public final class CachePeer: Service, Sendable {
     ///   - value: the type of the values.
     ///   - codec: how values travel and are stored.
     ///   - options: how the cache behaves.
-    ///   - batch: keys of one call, 1...10,000; what is outside counts as the nearest of these. A `getMany` sends up to 1,024 keys at a time to each owner.
-    ///   - loader: a key that the result lacks has no value.
+    ///   - batch: the most keys in one call; clamped to 1...10,000. A `getMany` sends up to 1,024 keys at a time to each owner.
+    ///   - loader: finds the values of the keys. If a key is not in its result, that key has no value.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(), batch: Int,
         loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]

@@ -11,8 +11,8 @@ extension CachePeerConfiguration {
 
     /// For development: instances of one program on this machine find each other, and nothing else has to be set.
     ///
-    /// Up to eight of them listen on 127.0.0.1, each at the first free one of eight ports between 17600 and 17999 that belong to the cluster's
-    /// name. Other machines cannot join, so no secret is needed.
+    /// Up to eight instances listen on 127.0.0.1. The cluster's name determines eight ports between 17600 and 17999, and each instance
+    /// takes the first free one. Other machines cannot join, so no secret is needed.
     /// - Parameter cluster: nil: the program's name, so that other programs have clusters of their own.
     public static func development(cluster: String? = nil) -> CachePeerConfiguration {
         let cluster = cluster ?? ProcessInfo.processInfo.processName

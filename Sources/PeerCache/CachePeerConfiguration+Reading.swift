@@ -8,14 +8,15 @@ extension CachePeerConfiguration {
     /// environment variables have as `PEERCACHE_SECRET_FILE`. What is missing or empty has its default.
     ///
     /// - `bind`, `advertise`, `admin`: `HOST:PORT`. `peers`: these with commas between, or a list. `dns`: `NAME:PORT`, or the name of an SRV record.
-    /// - `secret`, `adminToken`: 16 bytes or more without white space. A line break at the end does not count. `secretFile` and `adminTokenFile`
-    ///   name files with them, and win.
+    /// - `secret`, `adminToken`: 16 bytes or more without white space. A line break at the end does not count. `secretFile` and
+    ///   `adminTokenFile` name files that contain them, and take precedence.
     /// - `tlsCertificate`, `tlsKey`, `tlsRoots`: paths. `tlsNames`: names with commas between, or a list.
     /// - `memory`, `valueMax`: amounts with a unit, such as `128MB`.
     /// - `role`: `peer`, or `proxy` for ``Role/observer``. `minimumPeers`: 1...65,535.
     /// - `cluster` (default: peercache), `name`, `zone`, `region`: texts. `otherRegion`: `NAME=HOST:PORT`, with commas between. `tier`: the URL of a Redis.
     ///
-    /// - Throws: ``PeerCacheError/Code/invalidConfiguration`` for what cannot be read. The message names the setting, what it holds, and what to use.
+    /// - Throws: ``PeerCacheError/Code/invalidConfiguration`` if a setting cannot be read. The message names the setting, what it holds,
+    ///   and what to use.
     public init(reading config: ConfigReader) throws(PeerCacheError) { try self.init(Settings(config)) }
 
     package init(_ settings: Settings) throws(PeerCacheError) {

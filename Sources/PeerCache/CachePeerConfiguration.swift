@@ -4,7 +4,7 @@ public import NIOCore
 internal import NIOPosix
 internal import PeerCacheCore
 
-/// Settings of a ``CachePeer``. Every property has a default; `CachePeer.init` throws for what is impossible, with the reason.
+/// Settings of a ``CachePeer``. Every property has a default; if a setting is invalid, `CachePeer.init` throws an error with the reason.
 public struct CachePeerConfiguration: Sendable {
     /// Name of the cluster, 1...128 bytes of UTF-8. Peers of other clusters are refused.
     public var cluster: String
@@ -17,8 +17,8 @@ public struct CachePeerConfiguration: Sendable {
     /// Further ports that are tried when that one is taken.
     var morePorts: UInt16 = 0
 
-    /// How other peers reach this one; nil: the address it listens at, and for a wildcard address the one from which it reaches the others.
-    /// No wildcard address itself. A port of 0 stands for the port listened at.
+    /// The address at which other peers reach this one; not a wildcard address. Port 0 stands for the port at which the peer listens. If it
+    /// is nil, the peer advertises the address at which it listens or, if that is a wildcard, the address from which it reaches the others.
     public var advertise: Endpoint?
 
     /// How to find the first peers. Default `.none`: alone until another peer dials this one.
@@ -33,22 +33,24 @@ public struct CachePeerConfiguration: Sendable {
 
     /// Decides, with the cache's name, which peer holds which key. 16 bytes or more, equal on all peers. Nil: the secret's UTF-8.
     ///
-    /// Set it before you change the secret, to the UTF-8 of the first secret that the cluster used, and keep it: the places of the keys must not
-    /// change with the secret. Peers with different values refuse each other. Each is then ready, and does not hear of the others' writes.
+    /// Set it before you change the secret, to the UTF-8 of the first secret that the cluster used, and keep it: the places of the keys
+    /// must not change with the secret. Peers with different values refuse each other. They report that they are ready all the same, but do
+    /// not see each other's writes.
     public var hashKey: [UInt8]?
 
     /// What the library may hold. At least 2 MiB, at most what the machine has and a container's limit allows. Default 64 MiB.
     ///
     /// Three quarters are for the store, overhead included; an eighth is for near copies, by their encoded size, and for the notes on other
-    /// peers' near copies; the last eighth is for the buffers of connections. Each buffer has a bound of its own: a sixteenth of `memory`, two
-    /// of the largest values, or 1 MiB, whichever is most. So many peers that do not read can make the buffers take more than the eighth. The
-    /// process needs more than this: some 30 MiB for code and tables, and room for large values on their way.
+    /// peers' near copies; the last eighth is for the buffers of connections. Each buffer has a bound of its own: a sixteenth of `memory`,
+    /// two of the largest values, or 1 MiB, whichever is most. If many peers stop reading from their connections, the buffers can therefore
+    /// take more than their eighth. The process needs more than `memory`: some 30 MiB for code and tables, and room for large values on
+    /// their way.
     public var memory = ByteCount.megabytes(64)
 
     /// Which entries are dropped when the memory is full. Need not be equal on all peers. Default `.tinyLFU`.
     public var eviction = EvictionPolicy.tinyLFU
 
-    /// Advice that is neither shown on this peer's admin page nor logged by it. Default: none, so all is.
+    /// Advice that is neither shown on this peer's admin page nor logged by it. Default: empty, so all advice is given.
     public var silencedAdvice: Set<Advice> = []
 
     /// Bounds that protect this peer.
@@ -70,29 +72,32 @@ public struct CachePeerConfiguration: Sendable {
     /// How long a graceful shutdown goes on answering after it has told the others that it leaves, 0...5 min. Default 500 ms.
     public var leaveGrace: Duration = .milliseconds(500)
 
-    /// How long a graceful shutdown waits at most until the peers that take over its keys have fetched them, 0...10 min; zero: they start
-    /// without what only this peer holds. Keep it, with `leaveGrace`, below the time after which the system kills the process. Default 20 s.
+    /// The longest time that a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. With zero, the values that
+    /// only this peer holds are lost. Keep it, with `leaveGrace`, below the time after which the system kills the process. Default 20 s.
     public var handOverTimeout: Duration = .seconds(20)
 
-    /// What this peer may fetch from others in a second when it takes over keys, 64 KiB...16 GiB. More is faster and disturbs requests more.
-    /// Default 32 MiB.
+    /// How many bytes a second this peer may fetch from others when it takes over keys, 64 KiB...16 GiB. More is faster and disturbs
+    /// requests more. Default 32 MiB.
     public var transferRate = ByteCount.megabytes(32)
 
-    /// A new cluster begins to vote when so many peers see each other, 1...65,535. Strict caches (`CacheOptions.readFrom`) need it. Use more than
-    /// half of the peers that are started first, so that no part of them takes itself for a new cluster. Equal on all peers.
+    /// How many peers of a new cluster must see each other before its strict caches (`CacheOptions.readFrom`) begin to work, 1...65,535.
+    /// Strict caches need this setting. Use more than half of the peers that are started first, so that no part of them takes itself for a
+    /// new cluster. Equal on all peers.
     public var minimumPeers: Int?
 
-    /// When more voters of a strict cache are lost for ever than its numbers allow, reads and writes of their keys throw. After this time,
-    /// 1 s...24 h, the keys begin anew, empty. Reads may then be outdated if the lost voters are alive behind a partition. Default nil: never.
+    /// If a strict cache loses so many voters for good that no quorum is left, reads and writes of their keys throw. After this time, 1
+    /// s...24 h, the keys begin anew, empty. Reads may then be outdated if the lost voters are alive behind a partition. Default nil:
+    /// never.
     public var strictResetAfter: Duration?
 
-    /// A store behind the cluster, such as a Redis that you have already: values survive a restart of all peers there, and may be more than their memory
-    /// holds. Equal on all peers. ``CacheOptions/tier`` leaves a cache out. Default nil: in memory only.
+    /// A store behind the cluster, such as a Redis that you have already: it keeps values while all peers restart, and can hold more values
+    /// than the peers' memory. Equal on all peers. ``CacheOptions/tier`` leaves a cache out. Default nil: in memory only.
     public var tier: Tier?
 
-    /// Other regions, by their names, and how to find a peer of each: a region is a cluster of its own, which is told within milliseconds what was
-    /// written in this one, and drops what it holds of that. `cluster`, `security` and `hashKey` are equal in all regions, and `identity.region` is the
-    /// name that the others have here for this one. Peers of all regions must reach each other's addresses. Observers need none. Default: none.
+    /// The other regions by name, and how to find a peer of each. A region is a cluster of its own. If a key is written in this region, the
+    /// others drop their value within milliseconds. Set the same `cluster`, `security` and `hashKey` in all regions, and set
+    /// `identity.region` to the name under which the others list this region. Peers of all regions must reach each other's addresses.
+    /// Observers need not set this. Default: none.
     public var otherRegions: [String: Discovery] = [:]
     /// Whose members are refused; nil: those of ``otherRegions``.
     var foreignRegions: Set<String>?
@@ -172,12 +177,12 @@ extension CachePeerConfiguration {
     public struct EvictionPolicy: Sendable, Hashable {
         let kind: PolicyKind
 
-        /// Adaptive W-TinyLFU (Einziger et al., "TinyLFU", ACM TOS 2017): what was loaded stays if it is used more often than what it would
-        /// push out, so a scan does not displace what many read; what was set explicitly does not compete. It saves most loads. 8 bytes
-        /// more per entry than with ``lru``.
+        /// Adaptive W-TinyLFU (Einziger et al., "TinyLFU", ACM TOS 2017): a loaded value stays only if it is used more often than the value
+        /// that it would evict, so a scan does not displace frequently read values. A value that `set` writes always gets room. This policy
+        /// saves the most loads. 8 bytes more per entry than with ``lru``.
         public static let tinyLFU = EvictionPolicy(kind: .tinyLFU)
-        /// Least recently used first, however often it was used before; uses are told apart to a sixteenth of the time in which the store
-        /// replaces its content.
+        /// Least recently used first, however often it was used before; the time of a use is recorded in steps of a sixteenth of the time
+        /// in which the store replaces its content.
         public static let lru = EvictionPolicy(kind: .lru)
         /// The same as ``tinyLFU``, which has taken over the queues of S3-FIFO.
         public static let s3fifo = tinyLFU
@@ -216,9 +221,9 @@ extension CachePeerConfiguration {
         }
         let kind: Kind
 
-        /// Peers prove to each other that they know the secret, which is never sent, and encrypt what they say with AES-256-GCM. At least 16
-        /// characters, without white space around them. Use what `openssl rand -hex 32` prints: whoever has recorded how two peers connect can
-        /// try out secrets, at any speed. Below 32 characters a warning is logged.
+        /// Peers prove to each other that they know the secret, which is never sent, and encrypt what they say with AES-256-GCM. At least
+        /// 16 characters, without white space around them. Use what `openssl rand -hex 32` prints: an attacker who has recorded how two
+        /// peers connect can try out secrets offline. Below 32 characters a warning is logged.
         /// - Parameters:
         ///   - secret: equal on all peers.
         ///   - accepting: up to three further secrets that dialling peers may use, for a rotation.
@@ -227,16 +232,17 @@ extension CachePeerConfiguration {
         }
         /// Peers prove by certificates who they are, and speak TLS 1.3. Needs the package's trait `TLS`.
         ///
-        /// The files are read anew every ten seconds, and new connections use what they have then. Peers with a secret and peers with TLS do not
-        /// connect. There is no secret that could spread the keys, so set ``CachePeerConfiguration/hashKey`` where others choose them.
+        /// The files are read anew every ten seconds, and new connections use their new content. Peers with a secret and peers with TLS do
+        /// not connect. If users choose the keys, set ``CachePeerConfiguration/hashKey``: without a secret they could choose keys that all
+        /// belong to one peer.
         /// - Parameters:
-        ///   - certificate: path of this peer's certificate and those between it and the root, in PEM format. It has to be one for servers and for
-        ///     clients, if it says what it is for.
+        ///   - certificate: path of this peer's certificate and those between it and the root, in PEM format. If it has an extended key
+        ///     usage, that must allow both server and client authentication.
         ///   - key: path of its private key, without a password.
-        ///   - roots: path of the certificates that a peer's has to go back to, of roots or intermediate authorities. Those of the system
-        ///     do not count.
-        ///   - names: 1...1,024 DNS names. A certificate needs one of them as a subject alternative name; `*.cache.internal` stands for any with
-        ///     one label more. Where the root signs for others than peers, too, this alone keeps them out.
+        ///   - roots: path of the trusted certificates, of roots or intermediate authorities. A peer's certificate must lead to one of
+        ///     them. Those of the system do not count.
+        ///   - names: 1...1,024 DNS names. A certificate needs one of them as a subject alternative name; `*.cache.internal` matches names
+        ///     with exactly one label in place of `*`. If the root also signs certificates for others, only `names` keeps those out.
         public static func mutualTLS(certificate: String, key: String, roots: String, names: [String]) -> Security {
             Security(kind: .mutualTLS(certificate: certificate, key: key, roots: roots, names: names))
         }
@@ -256,7 +262,8 @@ extension CachePeerConfiguration {
         /// Calls to one peer that wait for an answer, 1...1,000,000; further ones fail with `.overloaded`. Default 8,192.
         public var requestsPerPeerMax = 8192
         /// Loaders that run at a time, 1...1,000,000; reads that need a further one fail with `.overloaded`, as do those that find 65,536
-        /// callers waiting for the same load. Default 8,192. It protects this process; the data source has its own connection pool for that.
+        /// callers waiting for the same load. Default 8,192. This limit protects the process. To protect the data source, limit its
+        /// connection pool.
         public var loadsMax = 8192
         /// Observers that may be connected to this peer, 0...4,096; further ones are refused. Default 256.
         public var observersMax = 256
@@ -285,7 +292,8 @@ extension CachePeerConfiguration {
 public protocol PeerDiscovery: Sendable {
     /// Addresses as `host:port`; may contain this peer's own.
     ///
-    /// When this throws or returns nothing, the last answer is used again. What is no address is left out, with a warning. A peer that is alone
-    /// is not ready before the first answer without an error or such a warning, as there may be others. An empty answer says that there are none.
+    /// When this throws or returns nothing, the last answer is used again. Entries that are not addresses are left out, with a warning. If
+    /// a peer is alone, it is not ready until this has answered once without an error or such a warning, as there may be other peers. An
+    /// empty answer says that there are none.
     func peers() async throws -> [String]
 }

@@ -2,9 +2,9 @@ internal import PeerCacheCore
 
 /// A plain consistent-hash ring of named nodes (Karger et al., "Consistent Hashing and Random Trees", STOC 1997), usable on its own.
 ///
-/// The caches themselves place keys by slots with a bound on every peer's load; this ring does not bound: with 150 points per node the
-/// fullest of 16 nodes gets about 1.2 times the mean. Two rings with the same nodes and weights answer alike, whatever the order of the calls.
-/// Keys are hashed by XXH3 without a secret: do not use it where users choose keys to do harm.
+/// The caches themselves place keys by slots with a bound on every peer's load; this ring has no such bound: with 150 points per node the
+/// fullest of 16 nodes gets about 1.2 times the mean. Two rings with the same nodes and weights answer alike, whatever the order of the
+/// calls. Keys are hashed by XXH3 without a secret: do not use the ring if an attacker can choose the keys.
 public struct HashRing: Sendable {
     private struct Point: Comparable {
         var position: UInt64

@@ -5,10 +5,11 @@ internal import PeerCacheTransport
 public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
     /// Why no value is held; nil: one was written or loaded, and is held.
     public var loss: MissReason?
-    /// Milliseconds since then. Of values that expired or were evicted it is an estimate, and of some the least that it can be. Nil: not known.
+    /// Milliseconds since the event. For values that expired or were evicted it is an estimate, sometimes only a lower bound. Nil: not
+    /// known.
     public var millisecondsAgo: Int64?
-    /// Id of the peer through which it happened: the one that ordered the write or removal, or that dropped the value. Nil: it is gone, or was not
-    /// noted, as with tags.
+    /// Id of the peer through which it happened: the one that ordered the write or removal, or that dropped the value. Nil: that peer is
+    /// gone, or is not known, as after a removal by tag.
     public var peer: String?
 
     /// For people, without the peer.

@@ -13,8 +13,8 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var isOwnedHere: Bool
     /// Ids of the holders, owner first.
     public var replicas: [String]
-    /// Id of the peer whose store the following is about: the owner, or if it does not answer the first other holder that does; nil: none
-    /// answered.
+    /// Id of the peer whose store the properties below describe: the owner or, if the owner does not answer, the first other holder that
+    /// does; nil: none answered.
     public var answeredBy: String?
     /// Whether that peer holds a value.
     public var isHeld: Bool
@@ -22,11 +22,12 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     public var stamp: String?
     /// Milliseconds since the value was written or its load began.
     public var ageMilliseconds: Int64?
-    /// Milliseconds until it expires; 0: it has, and may stand in for the loader (``CacheOptions/staleFor``); nil: it does not, or nothing is held.
+    /// Milliseconds until it expires; 0: it has expired, and may be returned if the loader fails or is slow (``CacheOptions/staleFor``);
+    /// nil: it never expires, or no value is held.
     public var ttlLeftMilliseconds: Int64?
     /// Whether this process has a near copy.
     public var hasNearCopy: Bool
-    /// Where the last `get` of the key in this process was answered that found no near copy; nil: none lately.
+    /// Where this process's last `get` of the key was answered, not counting near hits; nil: there was no such read lately.
     public var lastRead: ReadSource?
     /// What happened to the key last at the peer that answered; nil: nothing is known of it.
     public var lastEvent: KeyEvent?

@@ -1,4 +1,4 @@
-/// What a loader returns that decides more than the value.
+/// A loader's result: the value, its time to live, its tags, and whether to store it.
 public struct Loaded<Value: Sendable>: Sendable {
     let value: Value?
     let ttl: Duration?
@@ -9,11 +9,11 @@ public struct Loaded<Value: Sendable>: Sendable {
     /// The result of a load.
     /// - Parameters:
     ///   - value: nil: the key has none.
-    ///   - ttl: time to live instead of the cache's, from the load's start. Without a value: so long that is remembered, instead of
-    ///     ``CacheOptions/absentFor``.
-    ///   - tags: of the value, up to 7: ``Cache/removeAll(tagged:)`` removes it by any of them. Nil: those of the value that it replaces, if both are
-    ///     the same when encoded; else none.
-    ///   - isStored: false: the result is for those who wait for it, and what is held stays.
+    ///   - ttl: time to live instead of the cache's, from the load's start. If `value` is nil: how long the cache remembers that, instead
+    ///     of ``CacheOptions/absentFor``.
+    ///   - tags: of the value, up to 7: ``Cache/removeAll(tagged:)`` removes it by any of them. If `tags` is nil, a value whose encoding
+    ///     equals that of the old value keeps the old tags, and any other value has none.
+    ///   - isStored: if false, only the reads that wait for this load get the result, and the cache keeps the old value.
     public init(_ value: Value?, ttl: Duration? = nil, tags: [String]? = nil, isStored: Bool = true) {
         self.value = value
         self.ttl = ttl

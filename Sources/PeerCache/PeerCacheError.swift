@@ -43,9 +43,9 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public static let quorumUnavailable = Code(kind: .quorumUnavailable)
         /// The key's owner could not be reached, and nothing was sent.
         public static let peerUnreachable = Code(kind: .peerUnreachable)
-        /// Other processes had each of the ids that the peer drew, again and again: something copies it. From `run()`.
+        /// Each new id that the peer drew was in use by another process: something keeps cloning this process. From `run()`.
         public static let duplicateIdentity = Code(kind: .duplicateIdentity)
-        /// `getMany` was asked for two keys that Swift holds for equal although their bytes differ. The message names one.
+        /// `getMany` was asked for two keys that are equal in Swift although their bytes differ. The message names one.
         public static let ambiguousKeys = Code(kind: .ambiguousKeys)
         /// The peer is stopping or has stopped.
         public static let shuttingDown = Code(kind: .shuttingDown)

@@ -48,15 +48,16 @@ public enum PeerEvent: Sendable, Hashable {
     case addressConflict(id: String, other: String)
     /// More than half of the members of a minute ago are suspected or dead. Probably this peer is cut off.
     case isolated
-    /// An address answered that is not of this cluster, at most once in 10 minutes and address.
+    /// The process at an address does not belong to this cluster. Reported at most once in 10 minutes for each address.
     case foreignPeer(address: String, reason: String)
-    /// The time of the peer at this address and this one's are more than 10 seconds apart: the clock of one host was wrong when its peer started,
-    /// or a machine stood still. See that NTP or chrony runs on both hosts. The two do not connect until one has taken over the other's time,
-    /// which it does by itself in most cases; they try again every 5 seconds. At most once in 10 minutes and address.
+    /// The clocks of this peer and of the peer at `address` are more than 10 seconds apart: the clock of one host was wrong when its peer
+    /// started, or a machine stood still. See that NTP or chrony runs on both hosts. The two do not connect until one has taken over the
+    /// other's time, which it does by itself in most cases; they try again every 5 seconds. Reported at most once in 10 minutes for each
+    /// address.
     case clockSkew(address: String)
-    /// This peer has drawn a new id and joins again, empty; there is a `joined` event for each member again. Either another process uses the old id, that
-    /// of a cloned machine or a restored snapshot, and began earlier; or this machine's clock was ahead when the peer started. Without a
-    /// secret, anybody who reaches the port can cause this.
+    /// This peer has drawn a new id and joins again, empty; there is a `joined` event for each member again. There are two causes: a
+    /// process that began earlier uses the old id, as after a machine was cloned or a snapshot restored; or this machine's clock was ahead
+    /// when the peer started. Without a secret, anybody who reaches the port can cause this.
     case duplicateIdentity(old: String, new: String)
     /// The reader was too slow: the members that are present now replace the events that it has not read.
     case snapshot([Member])
@@ -108,7 +109,7 @@ extension PeerEvent.Cause {
 extension CachePeer {
     /// What happens to the membership from now on, in order. Each call is a subscription of its own; it ends when the peer stops.
     ///
-    /// Up to 1,024 events wait for a slow reader. When there are more, ``PeerEvent/snapshot(_:)`` takes the place of all that
-    /// wait, and those after it follow.
+    /// Up to 1,024 events wait for a slow reader. If there are more, one ``PeerEvent/snapshot(_:)`` replaces all waiting events, and later
+    /// events follow it.
     public var events: AsyncStream<PeerEvent> { core.events.subscribe() }
 }

@@ -12,7 +12,8 @@ internal import PeerCacheTransport
 /// ```
 /// Values are kept as JSON. Every read asks the key's owner, so each instance sees at once what another one has written.
 ///
-/// Whoever knows the id of a session is logged in, so keys are secret (``PeerCache/CacheOptions/keysAreSecret``), and what is stored is their SHA-256.
+/// Anybody who knows the id of a session can use it. So keys are secret (``PeerCache/CacheOptions/keysAreSecret``), and the cache stores
+/// their SHA-256.
 ///
 /// Its methods throw ``PeerCache/PeerCacheError``, and what Hummingbird asks for: `PersistError.duplicate` and `.invalidConversion`. If no peer that could
 /// have a value answers, reads throw `.peerUnreachable`.
@@ -22,9 +23,9 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// Registers the cache.
     /// - Parameters:
     ///   - name: the cache's name, 1...128 bytes of UTF-8.
-    ///   - options: `ttl` is for values that are written without an expiry; `nearFor` has no effect. By default three peers hold a value, and two
-    ///     of them before a write returns: a peer that is killed takes nothing with it. Strict caches are refused by
-    ///     ``create(key:value:expires:)`` and by a ``set(key:value:expires:)`` without an expiry.
+    ///   - options: `ttl` is for values that are written without an expiry; `nearFor` has no effect. By default three peers hold a value,
+    ///     and two of them before a write returns: a peer that is killed takes nothing with it. If the options make the cache strict,
+    ///     ``create(key:value:expires:)`` throws, and so does ``set(key:value:expires:)`` without an expiry.
     public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {
         var options = options
         options.keysAreSecret = true
@@ -46,9 +47,10 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Stores a value, whatever the key had.
     ///
-    /// Without an expiry nothing is stored where a value with one has been removed, until that would have expired, at most for ten minutes: a
-    /// request that began before a logout does not bring the session back.
-    /// - Parameter expires: from now on; nil: when the old value would have. Without an old value as the options say.
+    /// If a value with an expiry has been removed, a `set` without `expires` stores nothing under its key until that value would have
+    /// expired, ten minutes at most. So a request that began before a logout does not bring the session back.
+    /// - Parameter expires: counted from now. If it is nil, the value expires when the old one would have or, if there is no old one, after
+    ///   the `ttl` of the options.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
         if isOver(expires) { return try await remove(key: key) }

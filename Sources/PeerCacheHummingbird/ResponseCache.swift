@@ -19,10 +19,11 @@ public struct ResponseCache: Sendable {
     /// - Parameters:
     ///   - name: the cache's name, 1...128 bytes of UTF-8. Two caches with different options need two names.
     ///   - bodyBytesMax: longer bodies are streamed through and not kept. Default 1 MiB, and not more than the peer's limit for values.
-    ///   - options: as for every cache, but for four. `ttl` is for responses that do not say how long they are fresh, and then only requests
-    ///     without cookies get them; nil: such responses are not kept. `staleFor` bounds `stale-while-revalidate` and `stale-if-error`, and
-    ///     is what counts where a response has neither. `softTimeout` nil is zero: nobody waits where a stale page can be sent. `memoryMax` nil
-    ///     is half of the peer's store: clients choose the addresses, and must not push out what other caches have.
+    ///   - options: as for every cache, with four differences. `ttl` applies to responses that do not say how long they are fresh, and only
+    ///     requests without `Cookie` and `Authorization` get those; if it is nil, such responses are not kept. `staleFor` limits
+    ///     `stale-while-revalidate` and `stale-if-error`, and is their default. If `softTimeout` is nil, it counts as zero: no client waits
+    ///     if a stale page can be sent. If `memoryMax` is nil, it is half of the peer's store, so that clients, who choose the addresses,
+    ///     cannot displace other caches.
     public init(_ peer: CachePeer, name: String = "pages", bodyBytesMax: Int = 1 << 20, options: CacheOptions = .init()) {
         self.peer = peer
         self.options = options
@@ -35,8 +36,8 @@ public struct ResponseCache: Sendable {
         pages = peer.cache(name, key: String.self, value: Kept.self, codec: .kept, options: options)
     }
 
-    /// Removes the page of an address, and all its variants, on all instances. When this returns no instance sends it from the cache any more, but
-    /// for some milliseconds from near copies.
+    /// Removes the page of an address, and all its variants, on all instances. After this returns, instances can still send it from near
+    /// copies, for some milliseconds.
     /// - Parameters:
     ///   - path: with its query, as in the request: `/products?page=2`.
     ///   - host: as the clients name it in the `Host` header, with the port if that has one. Upper and lower case are the same.
@@ -49,10 +50,11 @@ public struct ResponseCache: Sendable {
     /// removal is repeated.
     public func invalidate(_ path: String, host: String) async { if let key = Self.key(host, path) { await pages.invalidate(key) } }
 
-    /// The same for the pages that have a name in their header `Cache-Tag`.
+    /// As ``invalidate(_:host:)``, for the pages that have this tag in their header `Cache-Tag`.
     public func invalidate(tagged tag: String) async { await pages.invalidate(tagged: tag) }
 
-    /// Removes the pages that have a name in their header `Cache-Tag`, on all instances: when this returns, no page that was made before is sent.
+    /// Removes the pages that have this tag in their header `Cache-Tag`, on all instances. After this returns, no such page that was made
+    /// before the call is sent.
     /// - Throws: as ``PeerCache/Cache/removeAll(tagged:)``.
     public func removeAll(tagged tag: String) async throws { try await pages.removeAll(tagged: tag) }
 

@@ -4,8 +4,8 @@ public import Hummingbird
 
 /// Sends responses from a ``ResponseCache`` where `Cache-Control` and its kin allow it, and keeps those that may be kept.
 ///
-/// Add it behind what must see every request, such as logging and CORS, and before what makes the answers expensive, such as compression. It answers
-/// `GET` and `HEAD`, and removes the page of an address that another method has changed.
+/// Add it after middleware that must see every request, such as logging and CORS, and before middleware whose work the cache should save,
+/// such as compression. It answers `GET` and `HEAD`, and removes the page of an address that another method has changed.
 public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware {
     private let cache: ResponseCache
 

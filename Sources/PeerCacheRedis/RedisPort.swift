@@ -9,18 +9,18 @@ internal import Synchronization
 
 /// A port at which clients of Redis use the caches of a peer: `redis-cli`, and the cache libraries of other languages.
 ///
-/// Give it to the `ServiceGroup` of the peer, behind it, or call ``run()`` in a task of your own.
+/// Add it to the peer's `ServiceGroup`, after the peer, or call ``run()`` in a task of your own.
 /// ```swift
 /// let port = try RedisPort(peer, databases: ["pages", "sessions"])
 /// ```
-/// Each database is a cache by its name, and all peers with that cache have the same keys. What a Swift cache of that name holds as text or
-/// bytes are the same values. What clients send and get is not encrypted.
+/// Each database is the cache of the same name, so all peers have the same keys in it. If a Swift cache of that name holds text or bytes,
+/// clients and Swift code see the same values. What clients send and get is not encrypted.
 public final class RedisPort: Service, Sendable {
-    /// A cache that clients use as a database. Text is its name.
+    /// A cache that clients use as a database. A string literal gives the cache's name.
     public struct Database: Sendable, Hashable, ExpressibleByStringLiteral {
         /// The cache's name, 1...128 bytes of UTF-8.
         public var cache: String
-        /// The cache's options if the program has not registered it. `ttl` is that of values that clients set without an end.
+        /// The cache's options if the program has not registered it. `ttl` applies to values that clients set without an expiry.
         public var options: CacheOptions
 
         /// A cache by its name.
@@ -52,9 +52,9 @@ public final class RedisPort: Service, Sendable {
     ///   - peer: whose caches are used. An observer passes everything on to peers.
     ///   - host: where to listen, an IP address or a name. Default 127.0.0.1: this machine alone.
     ///   - port: 0...65,535; 0 lets the system choose (``address``). Default 6379.
-    ///   - password: what clients must send first, with the user name `default` or none: 16...512 bytes of UTF-8. Needed beyond loopback. Nil:
-    ///     whoever reaches the port may read and write.
-    ///   - databases: 1...1,024 caches; clients choose one by its place, and begin with the first.
+    ///   - password: what clients must send first, with the user name `default` or none: 16...512 bytes of UTF-8. Needed unless `host` is a
+    ///     loopback address. If it is nil, every client that reaches the port may read and write.
+    ///   - databases: 1...1,024 caches; clients choose one by its index, and begin with the first.
     ///   - connectionsMax: clients at a time, 1...1,000,000; further ones get an error. Default 4,096.
     /// - Throws: `.invalidConfiguration`, with the setting, its value and what to write instead.
     public init(
@@ -102,8 +102,8 @@ public final class RedisPort: Service, Sendable {
         return PeerAddress(host: host, port: UInt16(port)).description
     }
 
-    /// Opens the port and answers clients. Returns after graceful shutdown, during which commands that have begun are answered, for at most two
-    /// seconds, and when its task is cancelled. Runs once.
+    /// Opens the port and answers clients. Returns after a graceful shutdown, or when its task is cancelled. During a graceful shutdown the
+    /// port answers the commands that have begun, for two seconds at most. Runs once.
     ///
     /// - Throws: `.addressUnavailable` with the system's error; `.alreadyRunning`.
     public func run() async throws {

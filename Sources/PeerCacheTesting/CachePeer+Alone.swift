@@ -3,7 +3,7 @@ public import PeerCacheTestTools
 internal import PeerCacheTransport
 
 extension CachePeer {
-    /// A peer for unit tests: alone, without a port or a connection, and of use at once: made within some milliseconds.
+    /// A peer for unit tests: it has no port and no connections, takes some milliseconds to make, and can be used at once.
     ///
     /// ```swift
     /// let clock = ManualClock()
@@ -13,13 +13,13 @@ extension CachePeer {
     /// #expect(try await users.get(1) == nil)
     /// ```
     ///
-    /// It need not be run. A `run()` of the code under test lasts until its task is cancelled or shut down; then the peer has stopped.
-    /// Strict caches need no `minimumPeers` here.
+    /// It need not be run. If the code under test calls `run()`, that call lasts until its task is cancelled or shut down; then the peer
+    /// has stopped. Strict caches need no `minimumPeers` here.
     ///
     /// - Parameters:
-    ///   - clock: times to live, `staleFor`, `absentFor` and `refreshAt` go by it, and stand still as long as it does. Moving it also brings a
-    ///     `loadTimeout` to its end. Nil: the system's.
-    ///   - configure: changes the configuration; what it says of addresses, discovery and the admin page is not used.
+    ///   - clock: the clock that times to live, `staleFor`, `absentFor` and `refreshAt` follow. If you move it past `loadTimeout`, running
+    ///     loads time out. Nil: the system's.
+    ///   - configure: changes the configuration; its addresses, discovery and admin page are ignored.
     /// - Throws: `.invalidConfiguration`.
     public static func alone(
         clock: ManualClock? = nil, configure: (inout CachePeerConfiguration) -> Void = { _ in }

@@ -31,7 +31,7 @@ extension TestCluster {
     /// seconds the others declare it dead. Calls through its own caches wait, too.
     public func pause(_ peer: CachePeer) async throws { try await member(peer).pause() }
 
-    /// Lets a peer go on that stood still.
+    /// Resumes a paused peer.
     public func resume(_ peer: CachePeer) async throws {
         try member(peer).goOn()
         try await settle()

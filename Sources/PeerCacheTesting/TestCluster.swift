@@ -6,7 +6,7 @@ internal import PeerCacheCore
 @_exported public import PeerCacheTestTools
 internal import PeerCacheTransport
 
-/// What a ``TestCluster`` was asked for is impossible, or did not come about in time.
+/// A call to a ``TestCluster`` was invalid, or did not finish in time.
 public struct TestClusterError: Error, Sendable, CustomStringConvertible {
     /// What to change, or what each peer says.
     public let description: String
@@ -25,10 +25,10 @@ public struct TestClusterError: Error, Sendable, CustomStringConvertible {
 /// They listen at 127.0.0.1, on ports that the kernel chose, and know each other when `body` begins.
 /// - Parameters:
 ///   - count: peers at the start, 1...50.
-///   - configure: changes the configuration of each peer, also of those that join later. Where it listens, its discovery and its event loops are the
-///     cluster's affair.
-///   - prepare: called with each peer before it runs, to register caches as a program does. One that is registered later is gathered from all peers
-///     first: ``TestCluster/settle()``.
+///   - configure: changes the configuration of each peer, also of those that join later. The cluster itself sets each peer's address,
+///     discovery and event loops.
+///   - prepare: called with each peer before it runs, to register caches as a program does. If a cache is registered later, the peers first
+///     fetch its values from each other: see ``TestCluster/settle()``.
 ///   - body: uses the peers. They end with it.
 /// - Throws: what `body` throws; ``TestClusterError``; `PeerCacheError` of a configuration that is impossible.
 public func withTestCluster<Result: Sendable>(
@@ -51,8 +51,8 @@ public func withTestCluster<Result: Sendable>(
 
 /// Peers of one cluster within the test's process. Made by ``withTestCluster(_:configure:prepare:_:)``.
 ///
-/// What changes the members returns when all peers that reach each other agree on it, and are ready. That takes less than a second, or some seconds
-/// when only silence shows who is gone.
+/// A call that changes the members returns when all peers that reach each other agree on the change and are ready. That takes less than a
+/// second, or some seconds if the peers must notice that a member has fallen silent.
 public final class TestCluster: Sendable {
     struct State {
         var members: [TestMember] = []
@@ -64,8 +64,8 @@ public final class TestCluster: Sendable {
         var startedEver = 0
     }
 
-    /// Moves the time of all peers: what has a `ttl` ends without waiting. Time also goes on by itself. The peers' patience with each other
-    /// does not change.
+    /// Moves the time of all peers: values with a `ttl` expire without a wait. Time also goes on by itself. Moving the clock does not
+    /// affect the timeouts between peers.
     public let clock = ManualClock()
 
     let state = Lock(State())
@@ -154,8 +154,8 @@ public final class TestCluster: Sendable {
 
     /// Waits until all peers that reach each other have the same member list, and are ready. Peers that stand still do not count.
     ///
-    /// Caches that are registered now are gathered from all peers. Until that is over reads may take some tens of milliseconds longer; call this
-    /// if that matters.
+    /// If a cache is registered while the peers run, they fetch its values from each other. Until they are done, reads may take some tens
+    /// of milliseconds longer; if that matters, call this first.
     /// - Throws: ``TestClusterError`` after 60 s, with what the peers say.
     public func settle() async throws { try await wait(for: "the peers agree") { state.withLock(\.self).isSettled } }
 

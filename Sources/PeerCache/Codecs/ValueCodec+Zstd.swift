@@ -6,12 +6,12 @@ internal import PeerCacheCore
 extension ValueCodec {
     /// The same codec with its bytes compressed by Zstandard (level 1), where that makes them smaller. Needs the package trait `Zstd` and libzstd.
     ///
-    /// Text and JSON of a few kilobytes come out at a third to a half. Own hits and answers of other peers are inflated at each read that no near
-    /// copy answers: a microsecond or two for a kilobyte.
+    /// Text and JSON of a few kilobytes come out at a third to a half. Each read that no near copy answers decompresses the value, which
+    /// takes a microsecond or two for a kilobyte.
     /// - Parameters:
     ///   - bytesMin: shorter values stay as they are: compressing them gains little.
-    ///   - inflatedMax: bytes of a value before it is compressed. Longer ones stay as they are, and what claims to become longer is refused, so that
-    ///     nobody's bytes exhaust the memory.
+    ///   - inflatedMax: the most bytes that a value may have before compression. Longer values are stored uncompressed. If compressed bytes
+    ///     claim to expand to more, they are refused, so that they cannot exhaust the memory.
     public func compressed(above bytesMin: Int = 512, inflatedMax: Int = 64 << 20) -> ValueCodec {
         // A version stays in front, where all peers read it.
         let head = isVersioned ? 8 : 0

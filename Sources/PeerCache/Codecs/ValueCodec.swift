@@ -9,12 +9,14 @@ internal import Foundation
 
 /// How the values of a cache become bytes and values again.
 public struct ValueCodec<Value: Sendable>: Sendable {
-    /// Equal on two peers exactly when each can decode what the other encodes. Part of what peers compare before they exchange values, so
-    /// change it when the format changes: then a rolling deploy meets `.incompatibleCache` instead of garbage.
+    /// The name of the format. Two peers must use the same name exactly when each can decode what the other encodes. Peers compare it
+    /// before they exchange values. If the format changes, change the name: then reads during a rolling deploy throw `.incompatibleCache`
+    /// instead of decoding garbage.
     public var name: String
     /// Encodes a value. May throw; nothing is stored then, and the caller gets `.encodingFailed`.
     public var encode: @Sendable (Value) throws -> ByteBuffer
-    /// Decodes bytes that ``encode`` made, on any peer. A throw is a miss: counted, logged, and the value is loaded again.
+    /// Decodes bytes that ``encode`` made, on any peer. If it throws, the read is a miss: the failure is counted and logged, and the value
+    /// is loaded again.
     public var decode: @Sendable (ByteBuffer) throws -> Value
     /// What is encoded begins with a version: see ``versioned(by:)``.
     var isVersioned = false
@@ -73,13 +75,13 @@ extension ValueCodec where Value == String {
 
 extension ValueCodec {
     /// The same codec for values that know their version in the data source: a row's version, a change number, the time of the last commit.
-    /// It travels with the value, at eight bytes each, and decides before the order of writes: while a value, or its removal, is held, nothing
-    /// of a lower version replaces it, so a loader or a writer that reads a lagging replica does not bring back what was replaced.
+    /// The version is stored with the value, takes eight bytes, and takes precedence over the order of writes: while a value or its removal
+    /// is held, no lower version replaces it. So a loader or a writer that reads a lagging replica cannot bring back a replaced value.
     ///
     /// A `set` of a lower version than the held one changes nothing and does not throw; the result of such a load is returned and not
-    /// stored. ``Cache/remove(_:)`` throws `.invalidConfiguration` in caches with versions: use ``Cache/remove(_:sourceVersion:)``. What has
-    /// been evicted or has expired is forgotten with its version.
-    /// - Parameter version: never falls for a key, whatever process asks.
+    /// stored. ``Cache/remove(_:)`` throws `.invalidConfiguration` in caches with versions: use ``Cache/remove(_:sourceVersion:)``. If a
+    /// value is evicted or expires, its version is forgotten, too.
+    /// - Parameter version: returns a value's version. The versions of a key must never decrease, whichever process reads them.
     public func versioned(by version: @escaping @Sendable (Value) -> UInt64) -> ValueCodec {
         var codec = ValueCodec(
             name: name + "+version",

@@ -8,7 +8,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
 
     /// The latest value that this instance has heard of; the initial one until there is any. Never suspends, decodes, locks or allocates. O(1).
     ///
-    /// `settings.value.showsPrices` copies that field alone, and counts no references but those within it.
+    /// `settings.value.showsPrices` copies that field alone, and retains only the references within that field.
     @inlinable
     public var value: Value {
         // A coroutine lends the value in place. Whoever wants more than a field gets a copy before anything else runs: Swift ends the access to a copyable value
@@ -24,29 +24,32 @@ public struct Everywhere<Value: Sendable>: Sendable {
         }
     }
 
-    /// How long ago the loader was called that brought ``value``; nil: it is the initial one. One lock.
+    /// Time since the start of the load that brought ``value``; nil: the value is still the initial one. Takes one lock.
     public var age: Duration? { core.ageMilliseconds.map { Duration(milliseconds: $0) } }
 
-    /// Loads the value here and now, and returns when every instance has it, or a later one. For after a change of what the loader reads.
+    /// Loads the value here and now, and returns when every instance has it, or a later one. Call it after a change of the data that the
+    /// loader reads.
     ///
-    /// Call it on one instance. Calls within a process that come while a load runs share the next one.
-    /// - Throws: what the loader throws, and `.loadTimedOut` after 60 s: the last value stays. `.indeterminate`: an instance has not confirmed the value within
-    ///   15 s, and gets it as soon as it can be reached; or its value has another type or codec, so it loads for itself. `.valueTooLarge`,
-    ///   `.encodingFailed`, `.overloaded`; `.notRunning`, `.shuttingDown`;
-    ///   `.invalidConfiguration`, also of an observer, which cannot tell others; `CancellationError`, while the load goes on.
+    /// Call it on one instance. If a load is already running in this process, the calls that come meanwhile share the next load.
+    /// - Throws: what the loader throws, and `.loadTimedOut` after 60 s: the last value stays. `.indeterminate`: an instance has not
+    ///   confirmed the value within 15 s, and gets it as soon as it can be reached; or its value has another type or codec, so it loads for
+    ///   itself. `.valueTooLarge`, `.encodingFailed`, `.overloaded`; `.notRunning`, `.shuttingDown`; `.invalidConfiguration`, also if this
+    ///   peer is an observer, which cannot pass a value on; `CancellationError`, after which the load goes on.
     public func reload() async throws { try await core.reload() }
 }
 
 extension CachePeer {
     /// A value that every instance holds decoded, and reads like a variable. One instance loads it for all. See <doc:Everywhere>.
     ///
-    /// The peer is not ready (``readiness``) before it has the value. If the loader fails, the last value stays, also for instances that start then. The value is
-    /// held beside ``CachePeerConfiguration/memory``, encoded and decoded. Readers share what is an object in it.
+    /// The peer is not ready (``readiness``) before it has the value. If the loader fails, the last value stays, also for instances that
+    /// start then. The value is held both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``. If it contains
+    /// objects of a class, all readers share them.
     ///
-    /// The same name and type give the same value, with the first loader. What is impossible makes ``run()`` and ``Everywhere/reload()`` throw
-    /// `.invalidConfiguration`, and a name that is taken by another type `.incompatibleCache`; the initial value stays then.
+    /// The same name and type give the same value, with the first loader. If a parameter is invalid, ``run()`` and ``Everywhere/reload()``
+    /// throw `.invalidConfiguration`. If the name is registered with another type, they throw `.incompatibleCache`. In both cases the
+    /// initial value stays.
     /// - Parameters:
-    ///   - name: 1...128 bytes of UTF-8; names of caches do not matter. At most 1,024 values.
+    ///   - name: 1...128 bytes of UTF-8; a cache may have the same name. A peer has at most 1,024 such values.
     ///   - initially: what is read until the value has been loaded for the first time.
     ///   - refreshEvery: the age at which the value is loaded again, 100 ms...365 days.
     ///   - codec: how the value travels. At most `limits.valueBytesMax` bytes.
