@@ -6,7 +6,7 @@ extension Cache {
     ///
     /// ```swift
     /// let count = try await counters.update("visits") { value in value = (value ?? 0) + 1; return value }       // a counter
-    /// let isMine = try await locks.update(id) { value in if value == nil { value = me }; return value == me }   // set if absent
+    /// let isFirst = try await seen.update(id) { value in defer { value = true }; return value == nil }          // set if absent
     /// let last = try await jobs.update(id) { value in defer { value = nil }; return value }                     // get and remove
     /// ```
     ///
