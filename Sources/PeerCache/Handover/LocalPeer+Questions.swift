@@ -7,8 +7,6 @@ extension LocalPeer {
     private static let questionPatience = Patience(.seconds(2))
     /// Attempts to get a value that is too long for a page.
     private static let fetchesMax = 5
-    /// For claims, and for what a reader waits for.
-    private static let shortPatience = Patience(.milliseconds(300))
 
     func ask(_ question: ReplicaMachine.Question, of other: PeerID) async -> ReplicaMachine.Answer {
         switch question {
@@ -42,7 +40,7 @@ extension LocalPeer {
     }
 
     private func claim(_ claim: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Answer {
-        guard let response = await request(.claim, claim, placement: placement, to: other, Self.shortPatience) else { return .none }
+        guard let response = await request(.claim, claim, placement: placement, to: other, Self.questionPatience) else { return .none }
         if response.status == .notOwner { return .disagrees }
         guard response.status == .ok else { return .none }
         let answer = response.value.withUnsafeReadableBytes { bytes in

@@ -1,9 +1,9 @@
 import NIOCore
 import PeerCacheCore
-import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTransport
 
 /// Values that come while a reader asks for them elsewhere.
 @Suite(.timeLimit(.minutes(2))) struct LateArrivalTests {
@@ -18,8 +18,10 @@ import Testing
         private let state = Lock(State())
         /// All slots are held, with nothing in them.
         private let store: ByteStore
+        private let claimsTake: TimeAmount
 
-        init() throws {
+        init(claimsTake: TimeAmount = .zero) throws {
+            self.claimsTake = claimsTake
             store = try ByteStore(limit: 8 << 20, shards: 1)
             for slot in Slot.all { store.adopt(slot) }
         }
@@ -34,7 +36,9 @@ import Testing
             case .claim:
                 guard let slots = try? PageReader.claim(request.value).slots else { return false }
                 let claimed = ClaimAnswer(complete: slots, owned: [SlotsSince(since: 1, slots: slots)])
-                respond(id, PageWriter.claimAnswer(claimed, floors: []), connection)
+                connection.channel.eventLoop.scheduleTask(in: claimsTake) {
+                    self.respond(id, PageWriter.claimAnswer(claimed, floors: []), connection)
+                }
             case .pull:
                 guard let pull = try? PageReader.pull(request.value) else { return false }
                 let waits = state.withLock { state in
@@ -63,6 +67,17 @@ import Testing
 
         private func respond(_ id: UInt64, _ bytes: [UInt8], _ connection: PeerConnection) {
             Reply(id: id, connection: connection).send(ByteBuffer(bytes: bytes))
+        }
+    }
+
+    /// If each answer comes too late for its claim, nothing is ever fetched.
+    @Test func aSlowAnswerToAClaimCounts() async throws {
+        let former = try FormerOwner(claimsTake: .milliseconds(700))
+        try await runAlone(testConfiguration()) { peer in
+            _ = peer.cache("c", key: Int.self, value: String.self)
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: { former.answer($0, $1) }) { _, _ in
+                try await eventually("it fetches") { former.isAskedForPages }
+            }
         }
     }
 
