@@ -335,6 +335,7 @@ extension SimulatedReplicas {
     func fetch(_ index: Int, _ key: Int, known: Stamp) -> Fetch {
         let holders = peers[index].machine.holders(of: slot(key)).compactMap { id in peers.firstIndex { $0.id == id } }
         var fetch = Fetch(rest: holders, copies: FormerCopies(known: known))
+        fetch.hasGivenUp = peers[index].machine.awaitsWholeHolder(of: slot(key))
         if serving(index, key) == .orphaned, let own = held(index, key), let row = own.row {
             fetch.copies.add(row, stamp: own.stamp)
             fetch.hasOwn = true

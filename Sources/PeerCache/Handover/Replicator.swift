@@ -61,7 +61,10 @@ final class Replicator: Sendable {
     var keptForOthers: SlotSet { state.withLock { $0.machine.keptForOthers } }
 
     /// Who may have what is not held here.
-    func holders(of slot: Slot) -> [PeerID] { state.withLock { $0.machine.holders(of: slot) } }
+    /// - Returns: `areAll` is false as long as the one that holds all of the slot may not have answered.
+    func holders(of slot: Slot) -> (peers: [PeerID], areAll: Bool) {
+        state.withLock { ($0.machine.holders(of: slot), !$0.machine.awaitsWholeHolder(of: slot)) }
+    }
 
     /// Clock from which on all writes of the slot are this peer's own; nil: it is not the owner.
     func ownedSince(_ slot: Slot) -> UInt64? { state.withLock { $0.machine.ownedSince(slot) } }

@@ -111,7 +111,7 @@ extension KeyOwner {
                 case false?: patience = peer.requestPatience
                 }
             }
-            gathered = await askFormerHolders(key, patience)
+            gathered = await askFormerHolders(key, patience, forChange: forChange)
             if case .found = gathered { return gathered }
         case .open: break
         case .claiming, .kept: return .unknown
@@ -122,7 +122,7 @@ extension KeyOwner {
 
     /// Whether no other holder has something newer of the key, or has removed it later; nil: one of them does not answer.
     private func isLatest(_ stamp: Stamp, of key: HashedKey) async -> Bool? {
-        for holder in await formerHolders(of: key.slot) {
+        for holder in await formerHolders(of: key.slot).peers {
             let answer = await cache.call(holder, .inspect, about: key.bytes, patience: Self.patience)
             guard case .success(let response) = answer, response.status == .ok || response.status == .absent else { return nil }
             if response.stamp > stamp, peer.clock.accepts(response.stamp) { return false }
@@ -131,9 +131,11 @@ extension KeyOwner {
         return options.ackedBy > 1 && peer.replicator.isUnheard(key.slot) ? nil : true
     }
 
-    private func askFormerHolders(_ key: HashedKey, _ patience: Patience) async -> Search {
-        let holders = await formerHolders(of: key.slot)
+    private func askFormerHolders(_ key: HashedKey, _ patience: Patience, forChange: Bool) async -> Search {
+        // Before the wait: a write that comes meanwhile must not make what they have look removed.
         var copies = FormerCopies<Found>(known: cache.guardStamp(key))
+        let (holders, areAll) = await formerHolders(of: key.slot)
+        if forChange, !areAll { return .unknown }
         for holder in holders {
             switch await cache.fetch(key, from: holder, patience: patience) {
             case .held(let found): copies.add(found, stamp: found.stamp, version: cache.version(of: found))
@@ -141,7 +143,7 @@ extension KeyOwner {
             case .unknown: return .unknown
             }
         }
-        guard let latest = copies.latest?.value else { return .absent }
+        guard let latest = copies.latest?.value else { return areAll ? .absent : .unknown }
         peer.counters.add(.warmHits)
         // Refused: something newer has been written here meanwhile.
         return (cache.takeIn(latest, as: key) ? latest : cache.held(key)).map { .found($0) } ?? .absent
@@ -149,7 +151,7 @@ extension KeyOwner {
 
     /// Who may have what is not here, once the former holders have said what they have. A slot is in doubt from the moment on that others are
     /// met: before they have been heard there is nobody to ask, and what is held here would be missed.
-    private func formerHolders(of slot: Slot) async -> [PeerID] {
+    private func formerHolders(of slot: Slot) async -> (peers: [PeerID], areAll: Bool) {
         let deadline = ClusterClock.monotonicNanoseconds &+ Self.patience.nanoseconds
         await peer.changes.wait(until: deadline) { !peer.replicator.isClaimed(slot) }
         return peer.replicator.holders(of: slot)

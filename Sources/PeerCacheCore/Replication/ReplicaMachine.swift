@@ -174,6 +174,12 @@ package struct ReplicaMachine: Sendable {
         return placement.peers(of: slot, copies: copiesMax).contains { claim.waiting[$0] != nil }
     }
 
+    /// Whether nobody has said yet that it holds all of the slot, and a member still may: ``holders(of:)`` may then lack the one that counts.
+    package func awaitsWholeHolder(of slot: Slot) -> Bool {
+        let isAsked = claim.map { $0.slots.contains(slot) && !$0.waiting.isEmpty } ?? false
+        return (isAsked || toClaim.contains(slot)) && wholeHolder(of: slot) == nil
+    }
+
     /// Whether those that may have more of a slot are being asked what they have, or soon will be.
     package func isClaimed(_ slot: Slot) -> Bool {
         toClaim.contains(slot) || (claim.map { !$0.isSettled && $0.slots.contains(slot) } ?? false)

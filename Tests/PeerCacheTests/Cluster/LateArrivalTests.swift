@@ -70,6 +70,28 @@ import Testing
         }
     }
 
+    /// A key that the peer owns once the other one has joined.
+    private func ownKey(of cache: Cache<Int, String>) async throws -> Int {
+        let peer = cache.core.peer
+        try await eventually("both are placed") { peer.table.routing.placement.members.count == 2 }
+        return try #require((0..<100).first { peer.table.routing.isOwned(cache.core.hash($0.keyBytes)) })
+    }
+
+    /// A busy machine answers late. A session would be taken for missing, and a counter would begin anew.
+    @Test func keysAreNotMissingBeforeTheFormerHolderHasSaidWhatItHas() async throws {
+        try await runAlone(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, throwsIfUnreachable: true))
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .claim ? nil : .ok }) { _, _ in
+                let key = try await ownKey(of: cache)
+                try await eventually("it goes on without the answer") {
+                    peer.core.replicator.serving(cache.core.hash(key.keyBytes)) != .claiming
+                }
+                try await expectError(.peerUnreachable) { _ = try await cache.get(key) }
+                try await expectError(.peerUnreachable) { try await cache.update(key) { $0 = "first" } }
+            }
+        }
+    }
+
     /// If each answer comes too late for its claim, nothing is ever fetched.
     @Test func aSlowAnswerToAClaimCounts() async throws {
         let former = try FormerOwner(claimsTake: .milliseconds(700))
