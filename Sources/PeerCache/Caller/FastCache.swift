@@ -79,7 +79,8 @@ struct FastCache: Consistency {
 extension FastCache {
     /// Asks the owner; if it is silent, the other holders; at last the loader here.
     func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
-        try await client.run(.read(loads: cache.loader != nil || offers), key.hash) { step, routing -> KeyClient.Attempt<ReadOutcome> in
+        let kind = CallerOperation.Kind.read(loads: cache.loader != nil || offers, isPatient: !offers && needsAnswer)
+        return try await client.run(kind, key.hash) { step, routing -> KeyClient.Attempt<ReadOutcome> in
             switch step {
             case .ask(let owner) where owner == routing.me: return try await readHere(key, offers: offers)
             case .ask(let owner): return try await read(key, at: owner, routing, offers: offers)
@@ -95,9 +96,12 @@ extension FastCache {
         }
     }
 
+    /// A read throws if nobody answers.
+    private var needsAnswer: Bool { cache.throwsIfUnreachable && cache.loader == nil }
+
     /// Nobody has said that the key has no value.
     private func checkAnswered() throws {
-        guard cache.throwsIfUnreachable, cache.loader == nil else { return }
+        guard needsAnswer else { return }
         throw PeerCacheError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers")
     }
 
@@ -143,7 +147,7 @@ extension FastCache {
 
     /// As a change that keeps what is held: the owner, whatever its version, answers such a question without loading.
     func readHeld(_ key: HashedKey) async throws -> Found? {
-        try await client.run(.read(loads: false), key.hash) { step, routing -> KeyClient.Attempt<Found?> in
+        try await client.run(.read(loads: false, isPatient: needsAnswer), key.hash) { step, routing -> KeyClient.Attempt<Found?> in
             switch step {
             case .ask(let owner) where owner == routing.me:
                 guard try await peer.hasHeardFormerOwners(of: key.hash) else { return .failed(.unsettled) }

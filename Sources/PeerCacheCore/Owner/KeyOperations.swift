@@ -2,8 +2,10 @@
 /// value, as ``OwnerRead`` and ``OwnerWrite`` are: it says what to do next, and the library and the simulator do it.
 package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
-        /// - Parameter loads: the caller has a loader.
-        case read(loads: Bool)
+        /// - Parameters:
+        ///   - loads: the caller has a loader.
+        ///   - isPatient: it waits for an owner as long as a write does, as it fails without one.
+        case read(loads: Bool, isPatient: Bool = false)
         /// Sent again if it is not known whether it was carried out.
         case write
         /// Not sent again then: it could take effect twice.
@@ -76,7 +78,7 @@ package struct CallerOperation: Sendable {
     /// - Parameter patience: nanoseconds for which a write waits for an owner, all in all; at least a second.
     package init(_ kind: Kind, patience: Int64) {
         self.kind = kind
-        left = if case .read = kind { Self.readPatience } else { max(patience, Self.takeoverMin) }
+        left = if case .read(_, isPatient: false) = kind { Self.readPatience } else { max(patience, Self.takeoverMin) }
     }
 
     /// - Parameters:

@@ -35,6 +35,18 @@ import Testing
         #expect(bench.next(.waited(hasCome: false), after: 995_000_000) == .fail)
     }
 
+    /// A new owner refuses until it has heard the former ones.
+    @Test(arguments: [(false, 120), (true, 400)]) func aReadThatWouldFailWaitsAsLongAsAWrite(isPatient: Bool, waits: Int) {
+        let bench = Bench(.read(loads: false, isPatient: isPatient))
+        var count = 0
+        _ = bench.next(.begins)
+        while let time = nanoseconds(bench.next(.refused(isAgreed: true))) {
+            count += 1
+            #expect(bench.next(.waited(hasCome: false), after: time) == .ask(Self.one))
+        }
+        #expect(count == waits)
+    }
+
     @Test func whatWasNotSentIsNotAmbiguous() {
         let bench = Bench(.write)
         _ = bench.next(.begins)
