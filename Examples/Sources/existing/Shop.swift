@@ -16,7 +16,7 @@ struct Shop {
         let products = peer.cache("products", key: Int.self, value: Product.self, options: .init(ttl: .seconds(300))) { id in
             try await database.product(id)
         }
-        let pages = ResponseCache(peer, options: .init(staleFor: .seconds(600)))
+        let pages = ResponseCache(peer)
         let sessions = PeerCachePersistDriver(
             peer, name: "sessions", options: .init(ttl: .seconds(43_200), copies: 3, ackedBy: 2))
 
