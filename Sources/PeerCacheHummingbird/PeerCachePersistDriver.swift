@@ -65,7 +65,8 @@ public struct PeerCachePersistDriver: PersistDriver {
         for place in [places.other, places.own] {
             if try await cache.change(place, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
         }
-        guard try await !isHeld(places.removal) else { return }
+        // This one throws if nobody answers: a logout must not be undone.
+        guard try await cache.get(places.removal) == nil else { return }
         try await cache.change(places.own) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
 
