@@ -18,7 +18,9 @@ extension UntypedCache {
     /// - Throws: the first error; others may have been written.
     func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none) async throws {
         let left = await sendMany(pairs, ttl: ttl, jitter)
-        _ = try await loadMany(count: left.count) { try await self.write(left[$0], of: pairs, ttl: ttl, jitter) }
+        do {
+            _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter) }
+        } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
     }
 
     /// The same, and a pair that cannot be written leaves the others.
@@ -28,7 +30,9 @@ extension UntypedCache {
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
             for one in left {
                 group.addTask {
-                    do { try await self.write(one, of: pairs, ttl: ttl, .none) } catch { return (one.index, self.failed(error)) }
+                    do { try await self.write(pairs[one.index], ttl: ttl, .none) } catch {
+                        return (one.index, self.failed(one.mayBeWritten ? KeyClient.unsure(error) : error))
+                    }
                     return (one.index, nil)
                 }
             }
@@ -47,11 +51,9 @@ extension UntypedCache {
         init(_ index: Int) { self.index = index }
     }
 
-    private func write(_ left: Left, of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async throws {
-        let pair = pairs[left.index], life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
-        do {
-            if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
-        } catch { throw left.mayBeWritten ? KeyClient.unsure(error) : error }
+    private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter) async throws {
+        let life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
+        if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
     }
 
     func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> Written {

@@ -69,7 +69,9 @@ import Testing
     /// The keys are sent once more alone, and nothing of that second attempt arrives.
     @Test func anOwnerThatDoesNotAnswerMayHaveWrittenMany() async throws {
         try await withOwner(requestTimeout: .milliseconds(500)) { core, cache, owner, _ in
-            let write = Task { try await cache.setMany([1: "a", 2: "b"]) }
+            // More than the first request takes.
+            let values = Dictionary(uniqueKeysWithValues: (0..<100).map { ($0, String(repeating: "v", count: 10_000)) })
+            let write = Task { try await cache.setMany(values) }
             try await eventually("it has the write") { owner.count(of: .setMany) == 1 }
             try giveEverythingToAGhost(core)
             try await expectError(.indeterminate) { try await write.value }
