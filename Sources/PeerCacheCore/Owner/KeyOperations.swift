@@ -4,7 +4,7 @@ package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
         ///   - loads: the caller has a loader.
-        ///   - isPatient: it waits for an owner as long as a write does, as it fails without one.
+        ///   - isPatient: it waits for a new owner as long as a write does, as it fails without one.
         case read(loads: Bool, isPatient: Bool = false)
         /// Sent again if it is not known whether it was carried out.
         case write
@@ -94,6 +94,8 @@ package struct CallerOperation: Sendable {
             if silence == .silent, waiting.inVain == .fail { left = max(left, Self.takeoverMin) }
             return ask(owner, now)
         case .refused(let isAgreed):
+            // A refusal takes long if the owner has asked a former holder in vain.
+            if isPatient { left -= now - (asked?.at ?? now) }
             // The other peer may have gone on without this one hearing of it.
             return left > 0 ? wait(for: nil, (isAgreed ? 5 : 20) * Self.millisecond, now) : giveUp
         case .overtaken, .unsettled:
@@ -120,11 +122,13 @@ package struct CallerOperation: Sendable {
             guard isReached, !hasWaited, left > 0 else { return .load }
             hasWaited = true
             // The owner is about to be connected, as it has just joined, or to be replaced, as it has just died: one of them should load, for everybody.
-            if silence != .silent { return wait(for: asked?.owner, Self.replacedWithin, now) }
+            if silence != .silent { return wait(for: asked?.owner, isPatient ? left : Self.replacedWithin, now) }
             // Other holders say nothing while they find out who owns the key now. A loader need not wait for that.
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.replacedWithin, now, inVain: .load)
         }
     }
+
+    private var isPatient: Bool { if case .read(_, let isPatient) = kind { isPatient } else { false } }
 
     private var giveUp: Step { if case .read = kind { .load } else { .fail } }
 

@@ -47,6 +47,17 @@ import Testing
         #expect(count == waits)
     }
 
+    @Test func aPatientReadHasOneBudgetForSuccessorAndRefusals() {
+        let bench = Bench(.read(loads: false, isPatient: true))
+        _ = bench.next(.begins)
+        _ = bench.next(.unanswered(.closed))
+        #expect(bench.next(.waited(hasCome: false)) == .askCopies(of: Self.one))
+        #expect(bench.next(.heldNowhere(isReached: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        bench.owner = Self.two
+        #expect(bench.next(.waited(hasCome: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.refused(isAgreed: true), after: Self.second) == .load)
+    }
+
     @Test func whatWasNotSentIsNotAmbiguous() {
         let bench = Bench(.write)
         _ = bench.next(.begins)

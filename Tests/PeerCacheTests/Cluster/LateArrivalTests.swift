@@ -86,8 +86,10 @@ import Testing
                 try await eventually("it goes on without the answer") {
                     peer.core.replicator.serving(cache.core.hash(key.keyBytes)) != .claiming
                 }
-                try await expectError(.peerUnreachable) { _ = try await cache.get(key) }
+                // At the same time: the claim ends after ten seconds.
+                async let read = expectError(.peerUnreachable) { _ = try await cache.get(key) }
                 try await expectError(.peerUnreachable) { try await cache.update(key) { $0 = "first" } }
+                _ = try await read
             }
         }
     }
