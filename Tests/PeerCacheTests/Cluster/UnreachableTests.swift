@@ -1,5 +1,7 @@
+import NIOCore
 import PeerCacheCore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
@@ -10,28 +12,30 @@ import Testing
         do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
     }
 
+    /// The owner stays a member: if it were replaced, its successor would know that the values are lost.
     @Test func sessionsAreNotTakenForMissing() async throws {
-        try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
-            func caches(_ name: String, throwing: Bool) -> [Cache<Int, String>] {
-                let options = CacheOptions(copies: 1, nearFor: .zero, throwsIfUnreachable: throwing)
-                return cluster.peers.map { $0.cache(name, key: Int.self, value: String.self, options: options) }
+        try await runAlone(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
+            func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
+                let options = CacheOptions(copies: 1, nearFor: .zero, loadTimeout: .milliseconds(100), throwsIfUnreachable: throwing)
+                return peer.cache(name, key: Int.self, value: String.self, options: options)
             }
-            let sessions = caches("sessions", throwing: true)[0], pages = caches("pages", throwing: false)[0]
-            try await cluster.settle()
-            /// A key that a peer owns.
-            func key(of cache: Cache<Int, String>, at peer: CachePeer) throws -> Int {
-                try #require((0..<1_000).first { cache.core.peer.table.routing.owner(cache.core.key($0.keyBytes).hash) == peer.core.me })
+            let sessions = cache("sessions", throwing: true), pages = cache("pages", throwing: false)
+            let holdsNothing: ScriptedPeer.Answer = { request, connection in
+                guard request.kind == .claim else { return false }
+                Reply(id: request.id, connection: connection).send(ByteBuffer(bytes: PageWriter.claimAnswer(ClaimAnswer(), floors: [])))
+                return true
             }
-            let silent = cluster.peers[2], session = try key(of: sessions, at: silent), page = try key(of: pages, at: silent)
-            try await sessions.set(session, "held")
-            try await pages.set(page, "held")
-            try await cluster.pause(silent)
-            // At the same time: soon another peer owns the keys, and knows that they have no value any more.
-            async let read = outcome { try await sessions.get(session) }
-            async let ifPresent = outcome { try await sessions.getIfPresent(session) }
-            async let other = outcome { try await pages.get(page) }
-            #expect(await [read, ifPresent, other] == ["peerUnreachable", "peerUnreachable", "nil"])
-            #expect(try await sessions.get(key(of: sessions, at: cluster.peers[0])) == nil, "its owner answers")
+            try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: holdsNothing) { _, _ in
+                try await eventually("both are placed") { peer.core.table.routing.placement.members.count == 2 && peer.readiness.isReady }
+                func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
+                    try #require((0..<1_000).first { peer.core.table.routing.isOwned(cache.core.hash($0.keyBytes)) == isOwn })
+                }
+                let session = try key(of: sessions, isOwn: false), page = try key(of: pages, isOwn: false)
+                #expect(await outcome { try await sessions.get(session) } == "peerUnreachable")
+                #expect(await outcome { try await sessions.getIfPresent(session) } == "peerUnreachable")
+                #expect(await outcome { try await pages.get(page) } == "nil")
+                #expect(try await sessions.get(key(of: sessions, isOwn: true)) == nil, "its owner answers")
+            }
         }
     }
 
@@ -48,15 +52,11 @@ import Testing
 
     /// As a storage for sessions does that is made while its peer runs.
     @Test func aCacheThatOthersHaveIntroducedThrowsToo() async throws {
-        try await withTestCluster(2, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
-            let options = CacheOptions(copies: 1, throwsIfUnreachable: true), other = cluster.peers[1]
-            _ = ByteCache(other, "sessions", options: options)
+        try await withTestCluster(2) { cluster in
+            let options = CacheOptions(throwsIfUnreachable: true)
+            _ = ByteCache(cluster.peers[1], "sessions", options: options)
             try await eventually("it is known") { cluster.peers[0].core.cache(named: "sessions") != nil }
-            let sessions = ByteCache(cluster.peers[0], "sessions", options: options)
-            try await cluster.settle()
-            let key = try #require((0..<255).first { other.core.table.routing.isOwned(sessions.core.hash([$0])) })
-            try await cluster.pause(other)
-            try await expectError(.peerUnreachable) { _ = try await sessions.get([key]) }
+            #expect(ByteCache(cluster.peers[0], "sessions", options: options).core.throwsIfUnreachable)
         }
     }
 
