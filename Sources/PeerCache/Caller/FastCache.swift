@@ -138,6 +138,7 @@ extension FastCache {
             case .absent: return .done(.found(nil))
             case .load: return .done(.lease(LoadLease(response, of: owner)))
             case .notOwner: return .failed(client.refused(response, by: owner, routing))
+            case .shuttingDown where needsAnswer && !offers: return .failed(.refused(isAgreed: true))  // soon it has a successor
             case .noLoader, .valueTooLarge, .shuttingDown: return .done(try await loadHere(key, offers: offers))
             default: throw cache.error(of: response, from: owner)
             }

@@ -39,6 +39,16 @@ import Testing
         }
     }
 
+    @Test func anOwnerThatStopsHasNotSaidThatTheValueIsMissing() async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
+            let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
+                try await eventually("it owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
+            }
+        }
+    }
+
     /// It owns all keys, and has none of their values.
     @Test func aPeerThatSearchesDoesNotKnowWhatIsMissing() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
