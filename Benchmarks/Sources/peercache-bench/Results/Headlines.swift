@@ -19,7 +19,7 @@ enum Headlines {
         Row(text: "a value from another instance", metric: "rpc.get.1.global.throughput", other: "redis GET", isTimeOfOne: true),
         Row(text: "values from another instance, 50 callers", metric: "rpc.get.50.global.throughput", other: "redis GET"),
         Row(text: "values from another instance, 50 callers", metric: "rpc.get.50.global.throughput", other: "groupcache Get"),
-        Row(text: "processor time of the answering instance per value, 50 callers", metric: "rpc.get.50.global.answering", other: "redis GET"),
+        Row(text: "processor time of the answering instance per value", metric: "rpc.get.50.global.answering", other: "redis GET"),
         Row(text: "values by `getMany`, 100 keys a call, 32 callers", metric: "many.100.32.keys", other: "redis MGET"),
         Row(text: "`set` of another instance's keys, 50 callers", metric: "rpc.set.50.global.throughput", other: "redis SET"),
     ]

@@ -94,7 +94,7 @@ enum Report {
     }
 
     /// Columns of words stand left, columns of numbers right.
-    private static func isText(_ heading: String) -> Bool { ["metric", "operation", "unit", "other"].contains(heading) }
+    private static func isText(_ heading: String) -> Bool { ["metric", "operation", "unit", "other", "compared with"].contains(heading) }
 
     private static func spread(_ values: [Double]) -> String { spread(values.min(), values.max()) }
 
