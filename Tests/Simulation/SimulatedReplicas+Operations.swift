@@ -360,7 +360,10 @@ extension SimulatedReplicas {
             }
             if let row = isTaken ? row : held(index, key)?.row { return send(index, operation.caller, .got(id, row: row, isHit: true)) }
         }
-        if let seen = operation.seen { return send(index, operation.caller, .looked(id, row: nil, seen)) }
+        if let seen = operation.seen {
+            let isUndecided = held(index, key).map { $0.row != nil && fetch.copies.mayStay($0.stamp) } ?? false
+            return send(index, operation.caller, isUndecided ? .notOwner(id) : .looked(id, row: nil, seen))
+        }
         // Whoever does not answer will, or will be gone, soon.
         if fetch.hasOwn, fetch.hasGivenUp, let row = held(index, key)?.row {
             return send(index, operation.caller, .got(id, row: row, isHit: true))

@@ -143,7 +143,11 @@ extension KeyOwner {
             case .unknown: return .unknown
             }
         }
-        guard let latest = copies.latest?.value else { return areAll ? .absent : .unknown }
+        guard let latest = copies.latest?.value else {
+            // A value that is newer than all of theirs is in doubt until the slot has been fetched, but it is not missing.
+            let isUndecided = cache.held(key).map { copies.mayStay($0.stamp) } ?? false
+            return areAll && !isUndecided ? .absent : .unknown
+        }
         peer.counters.add(.warmHits)
         // Refused: something newer has been written here meanwhile.
         return (cache.takeIn(latest, as: key) ? latest : cache.held(key)).map { .found($0) } ?? .absent

@@ -54,7 +54,7 @@ struct KeyOwner: KeyHolder {
     enum Search {
         case found(Found)
         case absent
-        /// The owner is another one, or a former holder has not answered or has let the slot go.
+        /// The owner is another one, a former holder has not answered or has let the slot go, or the value here is in doubt.
         case unknown
     }
 
@@ -74,7 +74,8 @@ struct KeyOwner: KeyHolder {
                 case .unknown: return .unknown
                 case .absent: break
                 }
-            case .load, .absent: return .absent
+            // A former owner may have let the slot go.
+            case .load, .absent: return peer.table.routing.isOwned(key.hash) ? .absent : .unknown
             }
         }
     }

@@ -276,9 +276,12 @@ package struct FormerCopies<Value: Sendable>: Sendable {
     /// A holder has nothing of the key, and dropped or removed it at this stamp.
     package mutating func add(droppedAt stamp: Stamp) { dropped = max(dropped, stamp) }
 
+    /// Whether a value with this stamp may outlive the fetching of its slot: nobody has dropped anything newer.
+    package func mayStay(_ stamp: Stamp) -> Bool { stamp >= dropped }
+
     /// What the new owner takes in; nil: nothing that is known to be the latest.
     package var latest: (value: Value, stamp: Stamp)? {
-        guard let best, best.stamp >= dropped else { return nil }
+        guard let best, mayStay(best.stamp) else { return nil }
         return (best.value, best.stamp)
     }
 }

@@ -105,28 +105,63 @@ import Testing
         }
     }
 
-    /// The slot is complete before the former holder has answered the reader, and that one has let it go: what is here counts.
-    @Test func whatIsHereIsFoundWhenTheFormerHolderHasLetGo() async throws {
+    /// Gives `body` a key with the value "v" whose slot is in doubt, and the former owner, whose page of that slot waits.
+    private func withDoubtedKey(_ body: @Sendable (Cache<Int, String>, Int, FormerOwner, PeerConnection) async throws -> Void) async throws
+    {
         let former = try FormerOwner()
         try await runAlone(testConfiguration()) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
-            for key in 0..<50 { try await cache.set(key, "v") }
+            for key in 0..<100 { try await cache.set(key, "v") }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: { former.answer($0, $1) }) { _, connection in
                 try await eventually("it gathers what it owns") { former.isAskedForPages }
-                let routing = peer.core.table.routing
-                let hashes = (0..<50).map { key in key.withKeyBytes { cache.core.hash(Array($0)) } }
-                let key = try #require(hashes.indices.first { routing.isOwned(hashes[$0]) })
-                let hash = hashes[key], slot = Slot(hash: hash)
+                let key = try await ownKey(of: cache), hash = cache.core.hash(key.keyBytes), slot = Slot(hash: hash)
                 former.answerPulls(without: slot, on: connection)
                 try await eventually("the slot's turn comes") { former.isAskedFor(slot) }
                 #expect(peer.core.replicator.serving(hash) == .doubtful)
-                let read = Task { try await cache.get(key) }
-                try await eventually("the other is asked") { !former.gets.isEmpty }
-                former.answerPulls(without: nil, on: connection)
-                try await eventually("the slot is complete") { peer.core.replicator.serving(hash) == .open }
-                for id in former.gets { connection.respond(WireResponse(id: id, status: .notHolder)) }
-                #expect(try await read.value == "v")
+                try await body(cache, key, former, connection)
             }
+        }
+    }
+
+    /// The slot is complete before the former holder has answered the reader, and that one has let it go: what is here counts.
+    @Test func whatIsHereIsFoundWhenTheFormerHolderHasLetGo() async throws {
+        try await withDoubtedKey { cache, key, former, connection in
+            async let read = cache.get(key)
+            try await eventually("the other is asked") { !former.gets.isEmpty }
+            former.answerPulls(without: nil, on: connection)
+            try await eventually("the slot is complete") { cache.core.peer.replicator.serving(cache.core.hash(key.keyBytes)) == .open }
+            for id in former.gets { connection.respond(WireResponse(id: id, status: .notHolder)) }
+            #expect(try await read == "v")
+        }
+    }
+
+    /// The value stays when the slot has been fetched. Until then a session would be taken for missing, and a counter would begin anew.
+    @Test(arguments: [ResponseStatus.absent, .ok], [false, true])
+    func aValueThatIsNewerThanTheFormerHoldersIsNotMissing(theirs: ResponseStatus, isChange: Bool) async throws {
+        try await withDoubtedKey { cache, key, former, connection in
+            let isDone = Lock(false)
+            async let value = {
+                defer { isDone.withLock { $0 = true } }
+                return try await isChange ? cache.update(key) { $0 } : cache.get(key)
+            }()
+            try await eventually("the other is asked") { !former.gets.isEmpty }
+            var older = WireResponse(id: former.gets[0], status: theirs)
+            older.stamp = Stamp(clock: 1 << 16, origin: 1)
+            connection.respond(older)
+            try await eventually("it answers or asks again") { isDone.withLock { $0 } || former.gets.count > 1 }
+            former.answerPulls(without: nil, on: connection)
+            #expect(try await value == "v")
+        }
+    }
+
+    /// The search for a key runs in a task, which on a busy machine may begin when the key has another owner.
+    @Test func aFormerOwnerDoesNotSayThatAKeyIsMissing() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
+            try await eventually("both are ready") { peers.allSatisfy(\.readiness.isReady) }
+            let key = try await ownKey(of: caches[0]), other = caches[1].core
+            try await caches[0].set(key, "v")
+            if case .absent = await other.joinLoad(other.key(key.keyBytes), offers: false) { Issue.record("the key is taken for missing") }
         }
     }
 
