@@ -336,6 +336,7 @@ extension SimulatedReplicas {
         let holders = peers[index].machine.holders(of: slot(key)).compactMap { id in peers.firstIndex { $0.id == id } }
         var fetch = Fetch(rest: holders, copies: FormerCopies(known: known))
         fetch.hasGivenUp = peers[index].machine.awaitsWholeHolder(of: slot(key))
+        fetch.hasWhole = peers[index].machine.wholeHolder(of: slot(key)) != nil
         if serving(index, key) == .orphaned, let own = held(index, key), let row = own.row {
             fetch.copies.add(row, stamp: own.stamp)
             fetch.hasOwn = true
@@ -351,6 +352,7 @@ extension SimulatedReplicas {
             return send(index, next, .fetch(id, key: key, fetch))
         }
         if operation.seen != nil, fetch.hasGivenUp { return send(index, operation.caller, .notOwner(id)) }
+        if fetch.hasWhole, !fetch.hasGivenUp, let own = held(index, key), let row = own.row { fetch.copies.add(row, stamp: own.stamp) }
         if let (row, stamp) = fetch.copies.latest {
             figures.warm += 1
             let isTaken = apply(index, key, stamp, row) == .stored

@@ -209,6 +209,8 @@ package struct SimulatedReplicas {
         var rest: [Int]
         var copies: FormerCopies<Int>
         var hasGivenUp = false
+        /// One of the holders has all of the slot.
+        var hasWhole = false
         /// Something is held that is as good as what others hold: what they have dropped does not count, only what they know to be removed.
         var hasOwn = false
 

@@ -61,9 +61,11 @@ final class Replicator: Sendable {
     var keptForOthers: SlotSet { state.withLock { $0.machine.keptForOthers } }
 
     /// Who may have what is not held here.
-    /// - Returns: `areAll` is false as long as the one that holds all of the slot may not have answered.
-    func holders(of slot: Slot) -> (peers: [PeerID], areAll: Bool) {
-        state.withLock { ($0.machine.holders(of: slot), !$0.machine.awaitsWholeHolder(of: slot)) }
+    /// - Returns: `hasWhole`: one of them holds all of the slot. `areAll` is false as long as such a one may still answer.
+    func holders(of slot: Slot) -> (peers: [PeerID], hasWhole: Bool, areAll: Bool) {
+        state.withLock {
+            ($0.machine.holders(of: slot), $0.machine.wholeHolder(of: slot) != nil, !$0.machine.awaitsWholeHolder(of: slot))
+        }
     }
 
     /// Clock from which on all writes of the slot are this peer's own; nil: it is not the owner.

@@ -103,7 +103,7 @@ extension KeyOwner {
             var patience = Self.patience
             if serving == .orphaned {
                 switch await isLatest(cache.guardStamp(key), of: key) {
-                case true?: return own.map { .found($0) } ?? .absent
+                case true?: return cache.held(key).map { .found($0) } ?? .absent  // a page may have come meanwhile
                 case nil:
                     if let own, !forChange { return .found(own) }
                     return .unknown
@@ -134,7 +134,7 @@ extension KeyOwner {
     private func askFormerHolders(_ key: HashedKey, _ patience: Patience, forChange: Bool) async -> Search {
         // Before the wait: a write that comes meanwhile must not make what they have look removed.
         var copies = FormerCopies<Found>(known: cache.guardStamp(key))
-        let (holders, areAll) = await formerHolders(of: key.slot)
+        let (holders, hasWhole, areAll) = await formerHolders(of: key.slot)
         if forChange, !areAll { return .unknown }
         for holder in holders {
             switch await cache.fetch(key, from: holder, patience: patience) {
@@ -143,9 +143,11 @@ extension KeyOwner {
             case .unknown: return .unknown
             }
         }
+        // A holder of all of the slot would know of anything that has replaced the value here.
+        let own = cache.held(key)
+        if let own, hasWhole { copies.add(own, stamp: own.stamp, version: cache.version(of: own)) }
         guard let latest = copies.latest?.value else {
-            // A value that is newer than all of theirs is in doubt until the slot has been fetched, but it is not missing.
-            let isUndecided = cache.held(key).map { copies.mayStay($0.stamp) } ?? false
+            let isUndecided = own.map { copies.mayStay($0.stamp) } ?? false
             return areAll && !isUndecided ? .absent : .unknown
         }
         peer.counters.add(.warmHits)
@@ -155,7 +157,7 @@ extension KeyOwner {
 
     /// Who may have what is not here, once the former holders have said what they have. A slot is in doubt from the moment on that others are
     /// met: before they have been heard there is nobody to ask, and what is held here would be missed.
-    private func formerHolders(of slot: Slot) async -> (peers: [PeerID], areAll: Bool) {
+    private func formerHolders(of slot: Slot) async -> (peers: [PeerID], hasWhole: Bool, areAll: Bool) {
         let deadline = ClusterClock.monotonicNanoseconds &+ Self.patience.nanoseconds
         await peer.changes.wait(until: deadline) { !peer.replicator.isClaimed(slot) }
         return peer.replicator.holders(of: slot)

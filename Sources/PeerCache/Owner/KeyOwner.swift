@@ -36,7 +36,8 @@ struct KeyOwner: KeyHolder {
             case .refuse: return .refused
             case .lookUp: if let value = lookUp() { return .found(value) }
             case .gather, .load: return .later
-            case .absent: return .absent
+            // `routing` may be old, and a former owner may have let the slot go.
+            case .absent: return peer.table.routing.isOwned(hash) ? .absent : .refused
             }
         }
     }

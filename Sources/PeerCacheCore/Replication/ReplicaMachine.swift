@@ -186,7 +186,7 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// Of those that hold all that there is, the last owner.
-    func wholeHolder(of slot: Slot) -> PeerID? {
+    package func wholeHolder(of slot: Slot) -> PeerID? {
         var (best, since): (PeerID?, UInt64) = (nil, 0)
         for (peer, answer) in zip(answers.keys, answers.values) where answer.isWhole(slot) && present.contains(peer) {
             let owned = answer.owned[slot]

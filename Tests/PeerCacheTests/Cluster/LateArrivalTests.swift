@@ -12,8 +12,11 @@ import Testing
         private struct State {
             /// Pages with this slot wait; nil: all do.
             var slot: Slot?
+            var isReleased = false
             var pulls: [(id: UInt64, request: PullRequest)] = []
             var gets: [UInt64] = []
+            /// The answer to each `get`, with an old stamp; nil: they wait.
+            var status: ResponseStatus?
         }
         private let state = Lock(State())
         /// All slots are held, with nothing in them.
@@ -42,21 +45,28 @@ import Testing
             case .pull:
                 guard let pull = try? PageReader.pull(request.value) else { return false }
                 let waits = state.withLock { state in
-                    let waits = state.slot.map { pull.slots.contains($0) } ?? true
+                    let waits = !state.isReleased && state.slot.map { pull.slots.contains($0) } ?? true
                     if waits { state.pulls.append((id, pull)) }
                     return waits
                 }
                 if !waits { respond(id, page(pull), connection) }
-            case .get: state.withLock { $0.gets.append(id) }
+            case .get:
+                state.withLock { $0.gets.append(id) }
+                guard let status = state.withLock({ $0.status }) else { break }
+                var response = WireResponse(id: id, status: status)
+                response.stamp = Stamp(clock: 1 << 16, origin: 1)
+                connection.respond(response)
             default: return false
             }
             return true
         }
 
+        func answerGets(with status: ResponseStatus) { state.withLock { $0.status = status } }
+
         /// Answers what waits, but for pages with this slot. Nil: them too.
         func answerPulls(without slot: Slot?, on connection: PeerConnection) {
             let pulls = state.withLock { state in
-                state.slot = slot ?? state.slot
+                (state.slot, state.isReleased) = (slot, slot == nil)
                 defer { state.pulls.removeAll { pull in slot.map { !pull.request.slots.contains($0) } ?? true } }
                 return state.pulls.filter { pull in slot.map { !pull.request.slots.contains($0) } ?? true }
             }
@@ -135,26 +145,17 @@ import Testing
         }
     }
 
-    /// The value stays when the slot has been fetched. Until then a session would be taken for missing, and a counter would begin anew.
+    /// The value stays when the slot has been fetched. If it were missing until then, a session would end and a counter would begin anew.
     @Test(arguments: [ResponseStatus.absent, .ok], [false, true])
     func aValueThatIsNewerThanTheFormerHoldersIsNotMissing(theirs: ResponseStatus, isChange: Bool) async throws {
-        try await withDoubtedKey { cache, key, former, connection in
-            let isDone = Lock(false)
-            async let value = {
-                defer { isDone.withLock { $0 = true } }
-                return try await isChange ? cache.update(key) { $0 } : cache.get(key)
-            }()
-            try await eventually("the other is asked") { !former.gets.isEmpty }
-            var older = WireResponse(id: former.gets[0], status: theirs)
-            older.stamp = Stamp(clock: 1 << 16, origin: 1)
-            connection.respond(older)
-            try await eventually("it answers or asks again") { isDone.withLock { $0 } || former.gets.count > 1 }
-            former.answerPulls(without: nil, on: connection)
-            #expect(try await value == "v")
+        try await withDoubtedKey { cache, key, former, _ in
+            former.answerGets(with: theirs)
+            let value = try await isChange ? cache.update(key) { $0 } : cache.get(key)
+            #expect(value == "v")
         }
     }
 
-    /// The search for a key runs in a task, which on a busy machine may begin when the key has another owner.
+    /// On a busy machine the search for a key may begin when the key has another owner.
     @Test func aFormerOwnerDoesNotSayThatAKeyIsMissing() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
@@ -162,6 +163,9 @@ import Testing
             let key = try await ownKey(of: caches[0]), other = caches[1].core
             try await caches[0].set(key, "v")
             if case .absent = await other.joinLoad(other.key(key.keyBytes), offers: false) { Issue.record("the key is taken for missing") }
+            let ownersRouting = peers[0].core.table.routing
+            let answer: KeyOwner.Answer<Found> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
+            if case .absent = answer { Issue.record("an outdated routing is believed") }
         }
     }
 
