@@ -66,8 +66,7 @@ struct Simulate: ParsableCommand {
         let end = minutes.map { began + .seconds(Double($0) * 60) }
         let threads = trace ? 1 : threads ?? ProcessInfo.processInfo.activeProcessorCount
         DispatchQueue.concurrentPerform(iterations: threads) { _ in
-            while let seed = sums.withLock({ take(&$0) }) {
-                if let end, clock.now >= end { return }
+            while end.map({ clock.now < $0 }) ?? true, let seed = sums.withLock({ take(&$0) }) {
                 one(seed, shared, sums)
             }
         }
@@ -122,17 +121,19 @@ struct Simulate: ParsableCommand {
         if profile == nil, total >= Self.enough, sums.runs >= Int(clamping: Self.enough) {
             failures += sums.order.filter { sums.counters[$0] == 0 }.map { "never: \($0)" }
         }
-        if try hashOfAnotherProcess() != String(sums.hash, radix: 16) { failures.append("another process ran the same seeds otherwise") }
+        if try hashOfAnotherProcess(runs: sums.runs) != String(sums.hash, radix: 16) {
+            failures.append("another process ran the same seeds otherwise")
+        }
         print("\(sums.runs) histories in \(seconds) s: \(failures.isEmpty ? "all right" : failures.joined(separator: "; "))")
         if !failures.isEmpty { throw ExitCode.failure }
     }
 
     /// Of the first seeds: hash tables have another order there.
-    private func hashOfAnotherProcess() throws -> String {
+    private func hashOfAnotherProcess(runs: Int) throws -> String {
         let process = Process(), output = Pipe()
         process.executableURL = Bundle.main.executableURL
         process.arguments =
-            ["--seed", "\(seed)", "--count", "\(min(total, Self.comparedMax))", "--hash", "--threads", "1"]
+            ["--seed", "\(seed)", "--count", "\(min(UInt64(runs), Self.comparedMax))", "--hash", "--threads", "1"]
             + (profile.map { ["--profile", $0] } ?? [])
         process.standardOutput = output
         try process.run()
