@@ -12,11 +12,12 @@ import Testing
         private struct State {
             /// Pages with this slot wait; nil: all do.
             var slot: Slot?
+            /// No page waits any more.
             var isReleased = false
             var pulls: [(id: UInt64, request: PullRequest)] = []
             var gets: [UInt64] = []
-            /// The answer to each `get`, with an old stamp; nil: they wait.
-            var status: ResponseStatus?
+            /// The answer to each `get`, with its stamp; nil: they wait.
+            var answer: (status: ResponseStatus, clock: UInt64)?
         }
         private let state = Lock(State())
         /// All slots are held, with nothing in them.
@@ -52,16 +53,16 @@ import Testing
                 if !waits { respond(id, page(pull), connection) }
             case .get:
                 state.withLock { $0.gets.append(id) }
-                guard let status = state.withLock({ $0.status }) else { break }
+                guard let (status, clock) = state.withLock({ $0.answer }) else { break }
                 var response = WireResponse(id: id, status: status)
-                response.stamp = Stamp(clock: 1 << 16, origin: 1)
+                response.stamp = Stamp(clock: clock, origin: 1)
                 connection.respond(response)
             default: return false
             }
             return true
         }
 
-        func answerGets(with status: ResponseStatus) { state.withLock { $0.status = status } }
+        func answerGets(with status: ResponseStatus, clock: UInt64) { state.withLock { $0.answer = (status, clock) } }
 
         /// Answers what waits, but for pages with this slot. Nil: them too.
         func answerPulls(without slot: Slot?, on connection: PeerConnection) {
@@ -149,9 +150,17 @@ import Testing
     @Test(arguments: [ResponseStatus.absent, .ok], [false, true])
     func aValueThatIsNewerThanTheFormerHoldersIsNotMissing(theirs: ResponseStatus, isChange: Bool) async throws {
         try await withDoubtedKey { cache, key, former, _ in
-            former.answerGets(with: theirs)
+            former.answerGets(with: theirs, clock: 1 << 16)
             let value = try await isChange ? cache.update(key) { $0 } : cache.get(key)
             #expect(value == "v")
+        }
+    }
+
+    @Test func aValueThatTheFormerHolderHasRemovedSinceIsNotReturned() async throws {
+        try await withDoubtedKey { cache, key, former, _ in
+            former.answerGets(with: .absent, clock: cache.core.peer.clock.mint(above: 0))
+            let value = try await cache.get(key)
+            #expect(value == nil)
         }
     }
 
