@@ -147,6 +147,7 @@ extension KeyOwner {
         let own = cache.held(key)
         if let own, hasWhole { copies.add(own, stamp: own.stamp, version: cache.version(of: own)) }
         guard let latest = copies.latest?.value else {
+            // Otherwise only the fetching of the slot shows whether the value here stays.
             let isUndecided = own.map { copies.mayStay($0.stamp) } ?? false
             return areAll && !isUndecided ? .absent : .unknown
         }
