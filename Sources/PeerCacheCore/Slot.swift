@@ -16,7 +16,7 @@ package struct Slot: Hashable, Comparable, Sendable {
     }
 
     /// All slots, ascending.
-    package static var all: some Sequence<Slot> { (0..<count).lazy.compactMap(Slot.init(index:)) }
+    package static let all: [Slot] = (0..<count).compactMap(Slot.init(index:))
 
     package static func < (left: Slot, right: Slot) -> Bool { left.index < right.index }
 }

@@ -100,7 +100,9 @@ struct MemoryRoom: Sendable {
 }
 
 /// The keys of the sample that any of the three models holds: 0 has half the memory, 1 the present, 2 double.
-private struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reached through the lock only
+///
+/// This type must not be private. Without whole-module optimisation, Swift 6.3.1 then emits a second destructor for it that never returns.
+struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reached through the lock only
     private let policies: UnsafeMutablePointer<EvictionPolicy>
     private let keys: UnsafeMutablePointer<SampledKey>
     private let links: UnsafeMutablePointer<SampledLink>
@@ -263,7 +265,7 @@ private struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its 
     }
 }
 
-private struct SampledKey {
+struct SampledKey {
     var hash: UInt32
     var cost: UInt32 = 0, expiry: UInt32 = 0
     /// In the chain, or among the free ones.
@@ -272,13 +274,13 @@ private struct SampledKey {
 }
 
 /// A key's place in the lists of one model.
-private struct SampledLink {
+struct SampledLink {
     var newer: UInt16 = 0, older: UInt16 = 0
     var state: UInt8 = 0
 }
 
 /// What one model holds. Position 0 is no entry.
-private struct SampledEntries: PolicyEntries {
+struct SampledEntries: PolicyEntries {
     let keys: UnsafeMutablePointer<SampledKey>
     let links: UnsafeMutablePointer<SampledLink>
 
