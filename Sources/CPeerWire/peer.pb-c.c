@@ -1714,7 +1714,7 @@ const ProtobufCMessageDescriptor peercache__pull__descriptor =
   (ProtobufCMessageInit) peercache__pull__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__page__field_descriptors[4] =
+static const ProtobufCFieldDescriptor peercache__page__field_descriptors[5] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1764,18 +1764,30 @@ static const ProtobufCFieldDescriptor peercache__page__field_descriptors[4] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    NULL, /* CODE_SIZE */
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Peercache__Page, n_watermarks),
+    offsetof(Peercache__Page, watermarks),
+    &peercache__cache_floor__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const ProtobufCIntRange peercache__page__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor peercache__page__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
   sizeof(Peercache__Page),
-  4,
+  5,
   peercache__page__field_descriptors,
   NULL, /* CODE_SIZE */
   1,  peercache__page__number_ranges,

@@ -293,10 +293,12 @@ struct  Peercache__Page
   Peercache__Bucket **buckets;
   uint32_t slots;
   uint32_t next;
+  size_t n_watermarks;
+  Peercache__CacheFloor **watermarks;
 };
 #define PEERCACHE__PAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__page__descriptor) \
-    , 0,NULL, 0,NULL, 0, 0 }
+    , 0,NULL, 0,NULL, 0, 0, 0,NULL }
 
 
 struct  Peercache__Bucket

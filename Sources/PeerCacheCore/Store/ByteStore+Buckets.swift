@@ -82,10 +82,20 @@ extension ByteStore {
         _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
         var page = PageBuilder()
+        guard let (slots, next) = fill(&page, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
+        // They are read after the buckets, so that they cover what was dropped meanwhile. They do not cover values that were left out.
+        let watermarks = withExpired && page.hasFloors ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
+        return page.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
+    }
+
+    /// Returns the number of finished slots, and the bucket at which the next slot continues.
+    private func fill(
+        _ page: inout PageBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
+    ) -> (slots: Int, next: Int)? {
         var bucket = request.bucket
         for (position, slot) in request.slots.enumerated() {
             while bucket < BucketIndex.perSlot {
-                if page.isFull { return page.finish(slots: position, next: bucket) }
+                if page.isFull { return (position, bucket) }
                 if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
                     var gathered: [(CacheIndex, Stamp)] = []
                     let floor = readBucket(
@@ -94,15 +104,15 @@ extension ByteStore {
                     ) { id, key, info, value in
                         if info.stamp.clock >= since { page.add(id.cache, key, value, info) { name(id.cache) } }
                     }
-                    guard let floor else { return position == 0 ? nil : page.finish(slots: position, next: 0) }
+                    guard let floor else { return position == 0 ? nil : (position, 0) }
                     page.end(index, floor: floor, gathered: gathered, name: name)
                 }
                 bucket += 1
-                if request.isBucketOnly { return page.finish(slots: 1, next: 0) }
+                if request.isBucketOnly { return (1, 0) }
             }
             bucket = 0
         }
-        return page.finish(slots: request.slots.count, next: 0)
+        return (request.slots.count, 0)
     }
 
     /// Takes in an entry of another holder, with its stamp: an older one, or one below the floor, changes nothing.

@@ -17,6 +17,24 @@ extension ByteStore {
         }
     }
 
+    /// Marks a cache's values as reloadable from a data source. They are then evicted before the values that exist only in the cache, as
+    /// long as those take at most half of the memory of all values. The first call for a cache takes time in proportion to the entries.
+    /// - Throws: If there is no room for the additional lists. Nothing has changed then.
+    package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
+        try reloadableCaches.withLock { (caches) throws(StoreError) in
+            if caches.contains(cache) { return }
+            let charge = caches.isEmpty ? shardCount * ValueOrder.setCharge : 0
+            while !shared.budget.pointee.reserve(charge) { try makeRoom(forFixed: charge) }
+            caches.append(cache)
+            for number in 0..<shardCount {
+                cells[number].lock.withLock { shard in
+                    shard.order.setReloadable(cache.value, shard.entries)
+                    shard.publishAge()
+                }
+            }
+        }
+    }
+
     /// Clears a cache up to `stamp`: from now on its entries at or below are misses, and writes at or below are refused. Entries above stay.
     /// O(1); ``sweep(now:bytesMax:)`` drops what is left. Nothing changes when the floor is as high already.
     package func raiseCacheFloor(_ cache: CacheIndex, to stamp: Stamp) {

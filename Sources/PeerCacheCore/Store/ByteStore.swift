@@ -40,6 +40,7 @@ package final class ByteStore: @unchecked Sendable {  // unchecked: the pointers
     let clearings = Atomic<Int>(0)
     /// Caches with a quota.
     let quotas = Lock<[UInt16]>([])
+    let reloadableCaches = Lock<[CacheIndex]>([])
     private let fixedMemory: PageSource.Reservation
     private let pages: PageSource
 

@@ -41,7 +41,7 @@ extension Shard {
         _ request: WriteRequest, _ found: inout UInt32, _ evicted: inout Int, mayWait: Bool, mayChooseDonor: Bool
     ) -> Room {
         if evicted == 0, mayWait, mayChooseDonor,
-            let donor = shared.ages.pointee.donor(for: number, own: order.oldestUse(entries), now: request.now, hand: &donorHand)
+            let donor = shared.ages.pointee.donor(for: number, own: nextVictim(), now: request.now, hand: &donorHand)
         {
             return .step(.blocked(donor: donor))
         }
@@ -95,7 +95,13 @@ extension Shard {
 
     /// Tells the other shards how old the oldest value is. Hits do not: what they read may be older than the truth.
     @inline(__always)
-    mutating func publishAge() { shared.ages.pointee.publish(number, order.oldestUse(entries)) }
+    mutating func publishAge() { shared.ages.pointee.publish(number, nextVictim()) }
+
+    @inline(__always)
+    private mutating func nextVictim() -> ShardAges.Victim? {
+        guard let lastUse = order.oldestUse(entries) else { return nil }
+        return ShardAges.Victim(lastUse: lastUse, isReloadable: order.evictsReloadableFirst)
+    }
 
     // MARK: Emptying pages
 

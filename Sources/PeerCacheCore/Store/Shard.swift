@@ -20,6 +20,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     var wheel: TimerWheel
     var slots: SlotTable
     var entering = EnteringFloors()
+    var watermarks = CacheWatermarks()
     var counts = ShardCounts()
     /// The last shard asked whether it has older values.
     var donorHand = 0
@@ -80,12 +81,14 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
 
     /// The guard of a key with nothing held.
     func floor(_ id: KeyID) -> Stamp {
-        max(entering.floor(id.bucket, id.cache.value) ?? slots.floor(id.bucket), shared.caches.pointee.floor(id.cache.value))
+        let cache = id.cache.value, ofBucket = slots.floor(id.bucket)
+        return max(entering.floor(id.bucket, cache) ?? min(ofBucket, watermarks[cache] ?? ofBucket), shared.caches.pointee.floor(cache))
     }
 
     /// Something was dropped of a cache.
     mutating func raiseFloor(_ bucket: BucketIndex, to stamp: Stamp, of cache: UInt16) {
         slots.raiseFloor(bucket, to: stamp)
+        watermarks.raise(cache, to: stamp)
         entering.raise(bucket) { $0 == cache ? stamp : .zero }
     }
 

@@ -45,6 +45,12 @@ struct StoreShared {
 ///
 /// Shards have no share of their own: without this one that starts late, when the memory is full, would evict its own few entries for ever.
 struct ShardAges: ~Copyable {
+    /// The value that a shard would evict next.
+    struct Victim {
+        var lastUse: UInt32
+        var isReloadable: Bool
+    }
+
     /// A donor's oldest value is at least this much older (in ticks: about four seconds) …
     private static let marginTicks: Int32 = 64
     /// … and at least twice as old as the writer's own.
@@ -52,7 +58,7 @@ struct ShardAges: ~Copyable {
     private static let looksMax = 8
 
     private let count: Int
-    /// 0: no value. Else the tick, with bit 32 set.
+    /// 0: no value. Else the tick, with bit 32 set, and bit 33 if the value is reloadable.
     private let oldest: UnsafeMutablePointer<Atomic<UInt64>>
     private let hand = Atomic<Int>(0)
 
@@ -70,9 +76,9 @@ struct ShardAges: ~Copyable {
     /// Bytes counted.
     static func charge(shards: Int) -> Int { AllocatorClass.charge(shards * MemoryLayout<Atomic<UInt64>>.stride) }
 
-    /// - Parameter tick: of the oldest value's last use; nil when the shard has no value.
-    func publish(_ shard: Int, _ tick: UInt32?) {
-        let word = tick.map { UInt64($0) | 1 << 32 } ?? 0
+    /// - Parameter victim: `nil` if the shard has no value.
+    func publish(_ shard: Int, _ victim: Victim?) {
+        let word = victim.map { UInt64($0.lastUse) | ($0.isReloadable ? 3 : 1) << 32 } ?? 0
         if oldest[shard].load(ordering: .relaxed) != word { oldest[shard].store(word, ordering: .relaxed) }
     }
 
@@ -83,20 +89,21 @@ struct ShardAges: ~Copyable {
     }
 
     /// The shard with the oldest value among the next eight round robin, if that is so much older than `own` that it should make the room.
+    /// A shard that would evict a reloadable value comes before one that would not, whatever their ages.
     /// - Parameter hand: the last one looked at; the asking shard's own, as all ask at each eviction.
-    func donor(for shard: Int, own: UInt32?, now: Tick, hand: inout Int) -> Int? {
+    func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard count > 1 else { return nil }
-        let ownAge = max(0, own.map { Tick($0).distance(to: now) } ?? 0)
+        let ownAge = max(0, own.map { Tick($0.lastUse).distance(to: now) } ?? 0)
         var best: Int? = nil
         guard ownAge <= Int32.max / Self.factor else { return nil }
-        var bestAge = max(Self.marginTicks, ownAge * Self.factor)
+        var bestRank = (own?.isReloadable == true ? 1 as UInt64 : 0, max(Self.marginTicks, ownAge * Self.factor))
         for _ in 0..<min(count, Self.looksMax) {
             hand = hand &+ 1 >= count ? 0 : hand &+ 1
             let other = hand
             let word = oldest[other].load(ordering: .relaxed)
             guard other != shard, word != 0 else { continue }
-            let age = Tick(UInt32(truncatingIfNeeded: word)).distance(to: now)
-            if age > bestAge { (best, bestAge) = (other, age) }
+            let rank = (word >> 33, Tick(UInt32(truncatingIfNeeded: word)).distance(to: now))
+            if rank > bestRank { (best, bestRank) = (other, rank) }
         }
         return best
     }

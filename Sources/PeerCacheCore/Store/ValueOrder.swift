@@ -1,5 +1,7 @@
-/// Which value of a shard goes next, how old the oldest is, and what became of those that went. The only place that orders values: one list set for the
-/// caches that share the memory, and one for each cache with a quota.
+/// Decides which value of a shard is evicted next, and tracks how old the oldest value is and why values were removed.
+///
+/// There is one shared list set, and one for each cache with a quota. Once a cache is known to be reloadable, the values that exist only
+/// in the cache move from the shared set to one of their own, so that they can be evicted last (`Protocol.md, "Isolation of caches"`).
 struct ValueOrder: ~Copyable {
     /// Bytes for the ticks at which the eras began.
     static let tableBytes = 256 * MemoryLayout<UInt32>.stride
@@ -12,6 +14,12 @@ struct ValueOrder: ~Copyable {
     /// The shared set, then those of ``owners``.
     private var sets: UnsafeMutablePointer<EvictionPolicy>
     private var owners: [UInt16] = []
+    /// Stands in ``owners`` for all caches that have no quota and are not reloadable.
+    private static let cacheOnly = UInt16.max
+    /// By cache index. It is empty until the first cache is reloadable.
+    private var reloadable: [Bool] = []
+    /// Whether the next victim is a reloadable value, because the other values take at most half of the shard.
+    private(set) var evictsReloadableFirst = false
     var fates = FateTable()
     /// The set with the longest unused value, looked up again from time to time; only of interest when there are several.
     private var oldestPosition = 0
@@ -104,13 +112,18 @@ struct ValueOrder: ~Copyable {
         return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
     }
 
-    /// The set with the longest unused value, as it was up to 64 questions ago.
+    /// The set with the longest unused value among those that may be evicted from. The result is reused for 64 calls.
     private mutating func oldestSet(_ entries: EntryMemory) -> Int {
         looksUntilOldest -= 1
         if looksUntilOldest > 0, oldestPosition < setCount, sets[oldestPosition].oldest != 0 { return oldestPosition }
         looksUntilOldest = 64
+        var reloadableCost = 0, otherCost = 0
+        for position in 0..<setCount {
+            if isReloadable(set: position) { reloadableCost += sets[position].cost } else { otherCost += sets[position].cost }
+        }
+        evictsReloadableFirst = reloadableCost > 0 && otherCost <= reloadableCost
         var oldest: UInt32? = nil
-        for position in 0..<setCount where sets[position].oldest != 0 {
+        for position in 0..<setCount where sets[position].oldest != 0 && (!evictsReloadableFirst || isReloadable(set: position)) {
             let tick = began[Int(entries.era(sets[position].oldest))]
             if let oldest, Tick(oldest).distance(to: Tick(tick)) >= 0 { continue }
             (oldestPosition, oldest) = (position, tick)
@@ -132,27 +145,34 @@ struct ValueOrder: ~Copyable {
 
     @inline(__always)
     private func position(_ handle: UInt32, _ entries: EntryMemory) -> Int {
-        owners.isEmpty ? 0 : (owners.firstIndex(of: entries[handle].cache) ?? -1) + 1
+        owners.isEmpty ? 0 : owners.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
     }
+
+    /// The set that has a cache's values if the cache has no quota.
+    private func sharedPosition(of cache: UInt16) -> Int { isReloadable(cache) ? 0 : (owners.firstIndex(of: Self.cacheOnly) ?? -1) + 1 }
 
     /// Gives the cache a list set of its own, and moves its values there as they are.
     mutating func addSet(for cache: UInt16, _ entries: EntryMemory) {
+        appendSet(for: cache)
+        move(from: sharedPosition(of: cache), to: setCount - 1, entries) { $0 == cache }
+    }
+
+    private mutating func appendSet(for owner: UInt16) {
         let larger = UnsafeMutablePointer<EvictionPolicy>.allocate(capacity: setCount + 1)
         larger.moveInitialize(from: sets, count: setCount)
         (larger + setCount).initialize(to: EvictionPolicy(kind, movesOnEveryHit: isExact))
         sets.deallocate()
         sets = larger
-        owners.append(cache)
-        move(cache, from: 0, to: setCount - 1, entries)
+        owners.append(owner)
     }
 
-    /// Moves the values of a cache from set to set, each into the list that corresponds to its own, in their order.
-    private func move(_ cache: UInt16, from source: Int, to target: Int, _ entries: EntryMemory) {
+    /// Moves the values of some caches from set to set, each into the list that corresponds to its own, in their order.
+    private func move(from source: Int, to target: Int, _ entries: EntryMemory, where isMoved: (_ cache: UInt16) -> Bool) {
         for list in sets[source].lists {
             var handle = list.back
             while handle != 0 {
                 let next = entries[handle].newer
-                if entries[handle].cache == cache {
+                if isMoved(entries[handle].cache) {
                     sets[source].removed(handle, entries)
                     sets[target].taken(handle, queue: list.queue, entries)
                 }
@@ -165,18 +185,39 @@ struct ValueOrder: ~Copyable {
     mutating func removeSet(of cache: UInt16, _ memory: CountedMemory, _ entries: EntryMemory) {
         guard let owner = owners.firstIndex(of: cache) else { return }
         let (position, last) = (owner + 1, setCount - 1)
-        move(cache, from: position, to: 0, entries)
+        move(from: position, to: sharedPosition(of: cache), entries) { _ in true }
         sets[position].releaseMemory(memory)
         (sets + position).deinitialize(count: 1)
         if position < last { (sets + position).moveInitialize(from: sets + last, count: 1) }
         owners.swapAt(owner, owners.count - 1)
         owners.removeLast()
+        looksUntilOldest = 0
     }
 
     func hasSet(of cache: UInt16) -> Bool { owners.contains(cache) }
 
     /// Bytes of the sets beside the shared one, for one more cache.
     static let setCharge = AllocatorClass.charge(MemoryLayout<EvictionPolicy>.stride)
+
+    // MARK: Reloadable values
+
+    private func isReloadable(_ cache: UInt16) -> Bool { Int(cache) < reloadable.count && reloadable[Int(cache)] }
+
+    private func isReloadable(set position: Int) -> Bool { position == 0 ? !reloadable.isEmpty : isReloadable(owners[position - 1]) }
+
+    /// Marks a cache's values as reloadable. The first call adds a set, for which the caller has reserved ``setCharge``.
+    mutating func setReloadable(_ cache: UInt16, _ entries: EntryMemory) {
+        let source = sharedPosition(of: cache), isFirst = reloadable.isEmpty
+        while reloadable.count <= Int(cache) { reloadable.append(false) }
+        reloadable[Int(cache)] = true
+        looksUntilOldest = 0
+        if isFirst {
+            appendSet(for: Self.cacheOnly)
+            move(from: 0, to: setCount - 1, entries) { $0 != cache }
+        } else if source != 0 {
+            move(from: source, to: 0, entries) { $0 == cache }
+        }
+    }
 
     // MARK: Memory
 

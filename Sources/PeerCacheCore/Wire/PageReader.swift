@@ -10,6 +10,8 @@ package enum PageReader {
         package var entries: [WireEntry]
         /// The floors of caches that the other is still gathering; their index as in an entry.
         package var gathered: [(cache: Int, floor: Stamp)] = []
+        /// Upper limits on ``floor`` for some caches, by name. They are the same for all buckets of a page.
+        package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
     static func unpack<Message, Result>(
@@ -35,10 +37,13 @@ package enum PageReader {
                 guard data.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
                 names.append(UnsafeRawBufferPointer(data))
             }
+            var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+            try floors(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
             for pointer in WireDecoder.elements(message.buckets, message.n_buckets) {
                 let raw = pointer.pointee
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
                 var bucket = Bucket(index: index, floor: Stamp(clock: raw.floor_clock, origin: raw.floor_origin), entries: [])
+                bucket.watermarks = watermarks
                 bucket.entries.reserveCapacity(raw.n_entries)
                 for entry in WireDecoder.elements(raw.entries, raw.n_entries) {
                     bucket.entries.append(try Self.entry(entry.pointee, caches: names.count))

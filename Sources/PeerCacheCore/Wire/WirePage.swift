@@ -60,6 +60,7 @@ package struct PageBuilder: ~Copyable {
     }
 
     private(set) var bytes: [UInt8] = []
+    private(set) var hasFloors = false
     private var entryCount = 0
     private var names: [[UInt8]] = []
     private var indices: [UInt16: UInt32] = [:]
@@ -114,6 +115,7 @@ package struct PageBuilder: ~Copyable {
         _ bucket: BucketIndex, floor: Stamp, gathered: [(cache: CacheIndex, floor: Stamp)] = [], name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
         guard !pieces.isEmpty || floor > .zero else { return }
+        hasFloors = hasFloors || floor > .zero
         let floors = gathered.map { cache, floor in
             var message = empty(peercache__entry__init)
             message.cache = index(of: cache) { name(cache) }
@@ -165,7 +167,9 @@ package struct PageBuilder: ~Copyable {
     /// - Parameters:
     ///   - slots: finished ones.
     ///   - next: bucket of the first unfinished one.
-    package consuming func finish(slots: Int, next: Int) -> [UInt8] {
+    ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
+    package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], floor: Stamp)] = []) -> [UInt8] {
+        PageWriter.append(watermarks, field: 5, to: &bytes)
         var page = empty(peercache__page__init)
         (page.slots, page.next) = (UInt32(slots), UInt32(next))
         // The names and numbers are a message of their own: concatenated with the buckets they are the page.

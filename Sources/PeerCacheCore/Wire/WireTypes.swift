@@ -59,6 +59,8 @@ package enum RequestKind: UInt32, Sendable {
     case everywhere = 35
     /// Renews the sender's ``OwnershipLease``. The receiver refuses with `notOwner` if it has declared the sender dead.
     case renewLease = 50
+    /// Tells a replica which keys the owner has served. The value is the hashes of a ``RecentReads/Notice``.
+    case noteReads = 51
     /// Removes the values that have one of some tags. The value is a ``WireTagRemovals``.
     case removeTags = 60
     /// Locks and reads keys for the transaction `turn`; with the turn 0 it only reads them. The value is a ``WireKeys``, `ttlMilliseconds` is how long

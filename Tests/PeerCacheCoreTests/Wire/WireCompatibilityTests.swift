@@ -81,7 +81,7 @@ import WireSamples
             names(RequestKind.self) == """
                 get 1, getMany 2, set 3, remove 4, apply 5, readClock 6, clearCache 7, inspect 8, claim 9, pull 10, compare 11, seal \
                 12, read 13, store 14, removeOlder 20, fill 21, look 24, change 25, keys 26, introduce 28, status 30, \
-                outdate 31, outdateBuckets 32, owe 33, setMany 34, everywhere 35, renewLease 50, removeTags 60, lock 80, unlock 81, validate 82
+                outdate 31, outdateBuckets 32, owe 33, setMany 34, everywhere 35, renewLease 50, noteReads 51, removeTags 60, lock 80, unlock 81, validate 82
                 """)
         #expect(
             names(ResponseStatus.self) == """

@@ -1,0 +1,70 @@
+internal import Synchronization
+
+/// Collects the keys that an owner has served, so that their replicas count the reads too (`Protocol.md, "Isolation of caches"`).
+///
+/// Without this, an entry that is read all the time but never written looks unused to a replica and is evicted there. The table is
+/// direct-mapped and a key overwrites whatever is in its cell, which bounds the memory and the traffic. A key that is in constant use is
+/// recorded again after every drain, so losing some of its reads does no harm.
+package final class RecentReads: @unchecked Sendable {  // unchecked: the pointer never changes, and the cells are atomic
+    /// The reads that one replica is to be told about.
+    package struct Notice: Hashable, Sendable {
+        package var replica: PeerID
+        package var cache: CacheIndex
+        /// The upper 32 bits of each key's hash, in little-endian order.
+        package var hashes: [UInt8] = []
+    }
+
+    static let cellCount = 4096
+    /// Each cell is zero, or has the upper half of a key's hash and one more than the cache's index.
+    private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
+    private let isEmpty = Atomic(true)
+
+    package init() { for index in 0..<Self.cellCount { (cells + index).initialize(to: Atomic(0)) } }
+
+    deinit {
+        cells.deinitialize(count: Self.cellCount)
+        cells.deallocate()
+    }
+
+    /// Takes no lock, and writes nothing if the key has been recorded already.
+    package func record(_ id: KeyID) {
+        let word = id.hash & ~0xFFFF_FFFF | (UInt64(id.cache.value) + 1), index = Int(truncatingIfNeeded: id.hash) & (Self.cellCount - 1)
+        guard cells[index].load(ordering: .relaxed) != word else { return }
+        cells[index].store(word, ordering: .relaxed)
+        if isEmpty.load(ordering: .relaxed) { isEmpty.store(false, ordering: .relaxed) }
+    }
+
+    /// Empties the table, and groups its keys by replica and cache.
+    package func drain(_ placement: Placement, me: PeerID, copies: (CacheIndex) -> Int) -> [Notice] {
+        if isEmpty.exchange(true, ordering: .relaxed) { return [] }
+        var notices: [Notice] = [], positions: [UInt32: Int] = [:]  // The dictionary is used only for lookups.
+        for index in 0..<Self.cellCount where cells[index].load(ordering: .relaxed) != 0 {
+            let word = cells[index].exchange(0, ordering: .relaxed), cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))
+            for member in placement.peerIndices(of: Slot(hash: word), copies: copies(cache)) {
+                let replica = placement.members[Int(member)].id, group = UInt32(member) << 16 | UInt32(cache.value)
+                if replica == me { continue }
+                let position = positions[group] ?? notices.count
+                if position == notices.count {
+                    positions[group] = position
+                    notices.append(Notice(replica: replica, cache: cache))
+                }
+                withUnsafeBytes(of: UInt32(word >> 32).littleEndian) { notices[position].hashes.append(contentsOf: $0) }
+            }
+        }
+        return notices
+    }
+}
+
+extension ByteStore {
+    /// Counts a use of the entries that a ``RecentReads/Notice`` names.
+    package func noteReads(_ hashes: UnsafeRawBufferPointer, in cache: CacheIndex) {
+        for position in 0..<min(hashes.count / 4, RecentReads.cellCount) {
+            let hash = UInt32(littleEndian: hashes.loadUnaligned(fromByteOffset: position * 4, as: UInt32.self))
+            shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.lock.withLock { shard in
+                let entries = shard.entries
+                let handle = shard.index.find(hash) { entries[$0].hash == hash && entries[$0].cache == cache.value }
+                if handle != 0, !entries[handle].state.isTombstone { shard.order.hit(handle, entries) }
+            }
+        }
+    }
+}
