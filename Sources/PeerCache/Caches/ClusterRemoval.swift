@@ -4,8 +4,7 @@ internal import PeerCacheTransport
 /// A removal that every member must acknowledge, such as `removeAll()` or `removeAll(tagged:)`.
 ///
 /// The first round reads the clocks of all members, so that the removal's stamp is above every earlier write. The second round sends the
-/// removal. A member acknowledges it only under the caller's placement, because a peer that the caller does not know yet may have taken over
-/// some of its slots. All rounds and retries share one deadline.
+/// removal, and is repeated as ``RemovalRounds`` decides. All rounds and retries share one deadline.
 struct ClusterRemoval: Sendable {
     /// One attempt to reach all members.
     struct Attempt: Sendable {
@@ -35,22 +34,16 @@ struct ClusterRemoval: Sendable {
         if peer.isObserver, peer.table.routing.placement.members.isEmpty { throw KeyClient(peer: peer).nobodyOwns }
         var hasAllClocks = true
         if earlier == nil { hasAllClocks = await readClocks() }
-        var stamp = earlier ?? peer.mint(above: .zero)
-        var previous: Attempt?, acknowledged: Set<PeerID> = []
+        var rounds = RemovalRounds(stamp: earlier ?? peer.mint(above: .zero), hasAllClocks: hasAllClocks)
         while true {
-            let attempt = makeAttempt(stamp: stamp, deadline: deadline)
-            if previous?.stamp != stamp || previous?.placement != attempt.placement {
-                acknowledged = []
-                await applyLocally(attempt)
-            }
-            previous = attempt
-            let remaining = attempt.members.filter { !acknowledged.contains($0.id) }
-            acknowledged.formUnion(await Self.ask(remaining) { await send(attempt, $0) })
-            if remaining.allSatisfy({ acknowledged.contains($0.id) }), peer.table.routing.digest == attempt.placement {
-                if hasAllClocks { return stamp }
-                // A member that missed the first round may have written above the stamp. Its acknowledgement has brought its clock.
-                (stamp, hasAllClocks) = (peer.mint(above: .zero), true)
-                continue
+            let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)
+            if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) { await applyLocally(attempt) }
+            let remaining = attempt.members.filter { rounds.isWaiting(for: $0.id) }
+            for member in await Self.ask(remaining, { await send(attempt, $0) }) { rounds.acknowledge(by: member) }
+            switch rounds.end(placement: peer.table.routing.digest, mint: { peer.mint(above: .zero) }) {
+            case .done: return rounds.stamp
+            case .restamped: continue
+            case .retry: break
             }
             try Task.checkCancellation()
             let retryAt = ClusterClock.monotonicNanoseconds &+ Self.retryIntervalNanoseconds

@@ -1,6 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
+internal import Synchronization
 
 /// What this peer's own store has of the cache.
 extension UntypedCache {
@@ -98,6 +99,10 @@ extension UntypedCache {
     /// Stores content that has its stamp, unless something newer is known.
     func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = id(key.hash), now = peer.clock.tick()
+        // A value that is read back from the tier is stored as a fill too, but it has no data source.
+        if case .value(_, _, .fill, _) = content, tier == nil, !hasStoredLoadedValue.load(ordering: .relaxed) {
+            hasStoredLoadedValue.store(true, ordering: .relaxed)
+        }
         return switch content {
         case .value(let value, let ttl, let kind, let tags):
             peer.store.apply(id, key.bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: kind, now: now)

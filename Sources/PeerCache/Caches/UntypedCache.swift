@@ -40,6 +40,8 @@ final class UntypedCache: Sendable {
     /// For what may load on another peer.
     let loadPatience: Patience
     let hasWarnedOfSize = Atomic(false), hasWarnedOfTags = Atomic(false)
+    /// Whether this peer has stored a value that a loader produced, on this peer or on another one.
+    let hasStoredLoadedValue = Atomic(false)
     /// Options that hold if any registration has set them: see ``adopt(_:)``.
     private let hidesKeys = Atomic(false), throwsUnanswered = Atomic(false)
     var keysAreSecret: Bool { hidesKeys.load(ordering: .relaxed) }
@@ -97,6 +99,9 @@ final class UntypedCache: Sendable {
     func adoptOptions(of replaced: UntypedCache) {
         adopt(CacheOptions(keysAreSecret: replaced.keysAreSecret, throwsIfUnreachable: replaced.throwsIfUnreachable))
     }
+
+    /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
+    var isReloadable: Bool { loader != nil || hasStoredLoadedValue.load(ordering: .relaxed) || counters.value(.loads) > 0 }
 
     /// The numbers of a strict cache; nil: it is a fast one.
     var scheme: QuorumScheme? { votes?.scheme }
@@ -213,6 +218,8 @@ final class UntypedCache: Sendable {
         fallbackLoads.tick()
         updateQueue.tick()
         compareSamples()
+        // If the store has no room for this now, the next tick tries again.
+        if failure == nil, isReloadable { try? peer.store.setReloadable(index) }
     }
 
     /// Fails everybody who waits for a load: nobody calls ``tick()`` any more. Near copies are misses from now on and none is made, as nobody

@@ -7,9 +7,7 @@ internal import Synchronization
 final class LeaseKeeper: Sendable {
     private struct State {
         var lease: OwnershipLease
-        /// The lease generation that the ``ReplicaMachine`` has handled. After a lapse, requests must keep failing until the machine has
-        /// marked the slots as unavailable, even if the lease has been renewed.
-        var handledGeneration: UInt64 = 0
+        var isPermanent = false
     }
 
     private let state: Lock<State>
@@ -36,7 +34,12 @@ final class LeaseKeeper: Sendable {
     var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
 
     /// For a peer without a network, whose lease never lapses.
-    func holdForever() { validUntil.store(.max, ordering: .releasing) }
+    func holdForever() {
+        state.withLock { state in
+            state.isPermanent = true
+            publish(state)
+        }
+    }
 
     func startOver(as me: PeerID) {
         state.withLock { state in
@@ -56,20 +59,24 @@ final class LeaseKeeper: Sendable {
         if hasChanged { core.replicator.wake(core) }
     }
 
-    /// Calls `handle` if the status has changed since the last call. The caller must hold the replicator's lock.
-    func reportChange(to handle: (OwnershipLease.Status) -> Void) {
-        let change = state.withLock { $0.lease.generation == $0.handledGeneration ? nil : ($0.lease.status, $0.lease.generation) }
-        guard let (status, generation) = change else { return }
-        handle(status)
+    /// Calls `handle` with the changes since the last call. The caller must hold the replicator's lock.
+    func reportChanges(to handle: (ReplicaMachine.Input) -> Void) {
+        let change = state.withLock { state in
+            // After a pause, the machine must hear of it before it handles anything else.
+            state.lease.tick(now: ClusterClock.monotonicNanoseconds)
+            publish(state)
+            return state.lease.pendingChange
+        }
+        guard let change else { return }
+        change.inputs.forEach(handle)
         state.withLock { state in
-            state.handledGeneration = generation
+            state.lease.acknowledge(change)
             publish(state)
         }
     }
 
     private func publish(_ state: State) {
-        let isValid = state.lease.status != .lapsed && state.lease.generation == state.handledGeneration
-        validUntil.store(isValid ? UInt64(max(0, state.lease.expiry / 1_000_000)) : 0, ordering: .releasing)
+        validUntil.store(state.isPermanent ? .max : UInt64(max(0, state.lease.validUntil / 1_000_000)), ordering: .releasing)
         publishedGeneration.store(state.lease.generation, ordering: .releasing)
     }
 
@@ -115,7 +122,9 @@ extension RequestServer {
     /// Acknowledges a renewal unless this peer has declared the sender dead.
     func renewLease(_ reply: Reply) {
         let routing = peer.table.routing
-        guard routing.view?.member(reply.connection.peer)?.status != .dead else { return reply.refuse(.notOwner, digest: routing.digest) }
+        guard OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer)) else {
+            return reply.refuse(.notOwner, digest: routing.digest)
+        }
         reply.send(.ok)
     }
 }

@@ -46,11 +46,7 @@ extension LocalPeer {
         guard let response = await request(.claim, claim, placement: placement, to: other, Self.transferPatience) else { return .none }
         if response.status == .notOwner { return .disagrees }
         guard response.status == .ok else { return .none }
-        let answer = response.value.withUnsafeReadableBytes { bytes in
-            try? PageReader.claimAnswer(bytes, floor: clear, tags: take)
-        }
-        guard let answer, clock.accepts(Stamp(clock: answer.report?.latestClock ?? 0, origin: 0)) else { return .none }
-        return .reported(answer)
+        return response.value.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
     }
 
     /// Another peer tells of a `removeAll` that this one may have missed.
@@ -58,24 +54,16 @@ extension LocalPeer {
         if clock.accepts(floor), let cache = cache(named: cacheName) { cache.clearHere(upTo: floor) }
     }
 
-    /// The same for removed tags.
-    private func take(_ removals: [TagRemoval]) { store.take(removals.filter { clock.accepts(Stamp(clock: $0.clock, origin: 0)) }) }
-
-    /// - Parameters:
-    ///   - scheme: of the strict caches that the page is for; nil: it is for the fast ones, or a repair of all.
-    ///   - isRepair: it brings what both hold of any cache.
-    private func pageContext(_ scheme: QuorumScheme?, isRepair: Bool = false) -> PageContext {
+    var slotExchange: SlotExchange {
+        let caches = caches.map {
+            SlotExchange.Cache(
+                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, scheme: $0.scheme, isReloadable: $0.isReloadable,
+                secret: $0.secret)
+        }
         let routing = table.routing
-        let caches = cachesByIndex
-        return PageContext(
-            cache: { self.cache(named: $0)?.index },
-            holds: { index, slot in
-                guard let cache = caches[index], isRepair || cache.scheme == scheme else { return false }
-                return routing.isHolder(slot, copies: cache.options.copies)
-            },
-            isConcerned: { index, _ in caches[index].map { $0.scheme == scheme } ?? false },
-            hash: { index, key in caches[index]?.secret.hash(key) ?? 0 },
-            accepts: { self.clock.accepts($0) }, now: clock.tick(), dropsUnknown: scheme != nil)
+        return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: caches, now: clock.tick()) {
+            self.clock.accepts($0)
+        }
     }
 
     private func pull(
@@ -93,14 +81,9 @@ extension LocalPeer {
         let applied = replicator.state.withLock { state -> PageResult? in
             // The routing table tells which caches this peer holds, and is published just after the machine has moved.
             guard table.routing.digest == placement else { return nil }
-            let caches = cachesByIndex
             modes = state.machine.pageModes(of: call)
             counters.add(.warmHits, UInt64(state.machine.isUrgent(call) ? pull.slots.count : 0))
-            return response.value.withUnsafeReadableBytes { page in
-                try? store.apply(
-                    page: page, asked: pull, modes: modes, isReloadable: { caches[$0]?.isReloadable ?? false },
-                    pageContext(nil))
-            }
+            return response.value.withUnsafeReadableBytes { slotExchange.apply($0, asked: pull, modes: modes) }
         }
         guard let applied else { return .disagrees }
         let (result, isComplete) = await finish(applied, from: other)
@@ -132,15 +115,13 @@ extension LocalPeer {
             if response.status == .notOwner { return .disagrees }
             guard response.status == .ok else { return .none }
             let answer = response.value.withUnsafeReadableBytes { bytes in
-                try? PageReader.sealAnswer(bytes, floor: clear, tags: take)
+                try? PageReader.sealAnswer(bytes, floor: clear, tags: slotExchange.takeLegacyTagRemovals)
             }
             return answer.map { .sealed($0) } ?? .none
         case .pull(let pull):
             guard let response = await request(.pull, PageWriter.pull(pull), flags: .expired, to: other, Self.questionPatience),
                 response.status == .ok,
-                let page = response.value.withUnsafeReadableBytes({
-                    try? store.takeIn($0, asked: pull, isDoubtful: true, pageContext(scheme))
-                })
+                let page = response.value.withUnsafeReadableBytes({ slotExchange.apply($0, asked: pull, scheme: scheme) })
             else { return .none }
             let (result, _) = await finish(page, from: other)
             return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
@@ -184,24 +165,8 @@ extension LocalPeer {
         }
     }
 
-    /// Whether the entries of a cache are compared with another peer: both hold the slot for it.
-    func isCompared(with other: PeerID) -> (CacheIndex, Slot) -> Bool {
-        let routing = table.routing
-        let caches = cachesByIndex
-        return { index, slot in
-            guard let cache = caches[index] else { return false }
-            let holders = routing.placement.peers(of: slot, copies: cache.options.copies)
-            return holders.contains(routing.me) && holders.contains(other)
-        }
-    }
-
     private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Answer {
-        let now = clock.tick(), isComparable = isComparable, isCompared = isCompared(with: other)
-        let summaries = buckets.compactMap { bucket in
-            Slot(index: bucket.slot).flatMap { slot in
-                isComparable(slot) ? store.summary(of: bucket, now: now, isCompared: { isCompared($0, slot) }) : nil
-            }
-        }
+        let summaries = slotExchange.summaries(of: buckets, for: other, isComparable: isComparable)
         if summaries.isEmpty { return .differ([]) }
         // On a connection that takes no bytes these requests would fill the queue, and leave no room for the application's calls.
         guard let connection = directory.connection(to: other), !connection.isStalled else { return .none }
@@ -214,17 +179,15 @@ extension LocalPeer {
 
     private func repair(_ bucket: BucketIndex, _ other: PeerID) async -> ReplicaMachine.Answer {
         guard let slot = Slot(index: bucket.slot) else { return .none }
-        let pull = PullRequest(slots: [slot], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
+        let pull = PullRequest(only: bucket)
         guard let response = await request(.pull, PageWriter.pull(pull), to: other, Self.questionPatience), response.status == .ok,
             let connection = directory.connection(to: other)
         else { return .none }
         let caches = cachesByIndex
         var isShipped = true
         let result = response.value.withUnsafeReadableBytes { bytes in
-            try? store.repair(bucket, with: bytes, pageContext(nil, isRepair: true)) { id, key, info, value in
+            slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
                 guard let cache = caches[id.cache] else { return }
-                // The other peer may hold the slot for other caches only.
-                guard table.routing.holders(id.hash, copies: cache.options.copies).contains(other) else { return }
                 let isSent = cache.ship(key, value, info, to: connection)
                 counters.add(isSent ? .entriesShipped : .copiesDropped)
                 isShipped = isShipped && isSent
@@ -239,9 +202,4 @@ extension LocalPeer {
         coherence.repaired(slot)
         return .repaired(bytes: bytes)
     }
-}
-
-extension UntypedCache {
-    /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
-    fileprivate var isReloadable: Bool { loader != nil || counters.value(.loads) > 0 }
 }

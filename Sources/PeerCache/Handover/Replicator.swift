@@ -87,7 +87,7 @@ final class Replicator: Sendable {
         let effects = state.withLock { state in
             markMisses(&state)
             var effects: [ReplicaMachine.Effect] = []
-            core.lease.reportChange { effects = step(.authority($0), &state, core) }
+            core.lease.reportChanges { effects += step($0, &state, core) }
             return effects + step(input, &state, core)
         }
         core.changes.notify()
@@ -100,9 +100,12 @@ final class Replicator: Sendable {
     /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
     ///   time for the current ones.
     func answer(to slots: SlotSet, of asker: PeerID, placement: UInt64, until deadline: Int64, _ core: LocalPeer) -> ClaimAnswer? {
-        state.withLock { state in
+        var calls: [ReplicaMachine.Effect] = []
+        defer { send(calls, core) }
+        return state.withLock { state in
             guard state.machine.digest == placement, ClusterClock.monotonicNanoseconds < deadline else { return nil }
             markMisses(&state)
+            core.lease.reportChanges { calls += step($0, &state, core) }
             var effects: [ReplicaMachine.Effect] = []
             let answer = state.machine.answer(to: slots, of: asker, isEmpty: core.store.isBlank, into: &effects)
             carryOut(effects, state, core)
@@ -193,15 +196,16 @@ final class Replicator: Sendable {
 }
 
 extension LocalPeer {
+    func access(to hash: UInt64) -> SlotAccess { SlotAccess(replicator.availability(of: Slot(hash: hash)), holdsLease: lease.isHeld) }
+
     /// Whether this peer owns the key's slot, has all of it, and holds its lease.
-    func isServing(_ hash: UInt64) -> Bool { replicator.availability(of: Slot(hash: hash)) == .owner && lease.isHeld }
+    func isServing(_ hash: UInt64) -> Bool { access(to: hash).isServing }
 
     /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
     func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
-        guard routing.isOwned(hash) else { return false }
-        if isServing(hash) { return true }
-        if lease.isHeld { replicator.demand(Slot(hash: hash), self) }
-        return false
+        let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
+        if admission == .demanded { replicator.demand(Slot(hash: hash), self) }
+        return admission == .admitted
     }
 }
 

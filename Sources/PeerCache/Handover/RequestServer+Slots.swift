@@ -27,19 +27,15 @@ extension RequestServer {
             if isMissed { self.peer.replicator.handle(.missed(slots, reportedBy: asker), self.peer) }
             let answer = self.peer.replicator.answer(to: slots, of: asker, placement: placement, until: deadline, self.peer)
             guard let answer else { return nil }
-            return PageWriter.claimAnswer(answer, floors: self.cacheFloors, tags: self.peer.store.tagRemovals)
+            return self.peer.slotExchange.encode(answer)
         }
-    }
-
-    private var cacheFloors: [(cache: [UInt8], floor: Stamp)] {
-        peer.caches.map { (cache: $0.nameBytes, floor: peer.store.cacheFloor($0.index)) }.filter { $0.floor > .zero }
     }
 
     private func seal(_ request: WireRequest, _ connection: PeerConnection) throws(WireError) {
         let (seal, scheme) = try PageReader.seal(request.value, placement: request.placement)
         answerLater(request, connection) {
             guard let answer = self.peer.replicator.answer(seal, scheme, self.peer) else { return nil }
-            return PageWriter.sealAnswer(answer, floors: self.cacheFloors, tags: self.peer.store.tagRemovals)
+            return PageWriter.sealAnswer(answer, floors: self.peer.slotExchange.clearedCaches, tags: self.peer.store.tagRemovals)
         }
     }
 
@@ -51,34 +47,25 @@ extension RequestServer {
         // For fast caches. The store may hold a slot for strict ones alone: a page of it would look as if there were nothing.
         let asker = connection.peer, placement = request.placement
         beside(connection) { [peer] in
-            // Returns `nil` under a different placement, in which this peer may release slots. Peers of a5176cb send no placement.
-            func available() -> [Slot]? {
-                peer.replicator.state.withLock { state in
-                    guard placement == 0 || placement == state.machine.digest else { return nil }
-                    return Array(pull.slots.prefix { state.machine.canSendPage(of: $0, to: asker) })
-                }
+            func sendable() -> PullRequest? {
+                peer.replicator.state.withLock { $0.machine.sendablePart(of: pull, to: asker, placement: placement) }
             }
-            guard let slots = available() else { return reply.refuse(.notOwner, digest: peer.table.routing.digest) }
-            if slots.isEmpty { return reply.refuse(.notHolder) }
-            let page = PullRequest(slots: slots, bucket: pull.bucket, isBucketOnly: pull.isBucketOnly)
-            self.send(page, reply, withExpired: withExpired, since: since) { available()?.count ?? 0 >= slots.count }
+            guard let part = sendable() else { return reply.refuse(.notOwner, digest: peer.table.routing.digest) }
+            if part.slots.isEmpty { return reply.refuse(.notHolder) }
+            self.send(part, reply, withExpired: withExpired, since: since) { sendable()?.slots.count ?? 0 >= part.slots.count }
         }
     }
 
     /// - Parameter isGood: asked when the page has been read; no: it is to be asked for again.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isGood: () -> Bool = { true }) {
-        let caches = peer.cachesByIndex
-        let page = peer.store.page(pull, now: peer.clock.tick(), withExpired: withExpired, since: since) { caches[$0]?.nameBytes ?? [] }
-        guard let page else { return reply.refuse(.notHolder) }
+        guard let page = peer.slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.refuse(.notHolder) }
         if isGood() { reply.send(ByteBuffer(bytes: page)) } else { reply.refuse(.overloaded) }
     }
 
     private func compare(_ request: WireRequest, _ connection: PeerConnection) throws(WireError) {
         let others = try PageReader.compare(request.value)
         answerLater(request, connection) { [peer] in
-            let buckets = peer.store.differences(
-                from: others, now: peer.clock.tick(), isComplete: peer.isComparable, isCompared: peer.isCompared(with: connection.peer))
-            return PageWriter.differences(buckets)
+            PageWriter.differences(peer.slotExchange.differences(from: others, of: connection.peer, isComparable: peer.isComparable))
         }
     }
 

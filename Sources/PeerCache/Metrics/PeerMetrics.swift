@@ -91,7 +91,7 @@ enum CallKind: Int, CaseIterable, Sendable {
             case .validate: .read
             case .lock, .unlock: .write
             case .apply, .everywhere: .copy
-            case .claim, .pull, .compare, .outdateBuckets, .owe, .renewLease: .move
+            case .claim, .pull, .compare, .outdateBuckets, .owe, .renewLease, .noteReads: .move
             case .seal, .read, .store: .vote
             }
     }

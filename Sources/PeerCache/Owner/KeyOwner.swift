@@ -30,7 +30,10 @@ struct KeyOwner: KeyHolder {
     ///   - lookUp: reads the own store, in the form that the caller needs.
     func read<Value>(_ hash: UInt64, _ routing: Routing, offers: Bool = false, lookUp: () -> Value?) -> Answer<Value> {
         guard peer.admitRequest(for: hash, routing) else { return .refused }
-        if let value = lookUp() { return .found(value) }
+        if let value = lookUp() {
+            recordRead(hash)
+            return .found(value)
+        }
         if offers || cache.maySupply { return .later }
         // The miss is only authoritative if the slot was not handed off and released meanwhile.
         return peer.isServing(hash) ? .absent : .refused
@@ -68,9 +71,7 @@ struct KeyOwner: KeyHolder {
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
     func mayUseHeld(_ hash: UInt64) -> Bool {
-        let slot = Slot(hash: hash)
-        return peer.replicator.availability(of: slot) != .unavailable && peer.lease.isHeld
-            && peer.table.routing.isHolder(slot, copies: options.copies)
+        peer.access(to: hash).isReadable && peer.table.routing.isHolder(Slot(hash: hash), copies: options.copies)
     }
 
     func recall(_ key: HashedKey, known: Stamp) -> Recalled? { mayUseHeld(key.hash) ? cache.recall(key) : nil }
@@ -80,9 +81,7 @@ struct KeyOwner: KeyHolder {
     /// Stores what a loader or the tier brought, unless something newer was written meanwhile, and sends the copies.
     func fill(_ content: Content, to key: HashedKey, _ lease: Lease, tellsTier: Bool) -> Bool {
         let content = peer.regions == nil ? content : limited(content, of: key, lease.stamp)
-        // A load that outlived its placement is for its waiters only: another peer may have owned the key meanwhile.
-        let routing = peer.table.routing
-        guard routing.digest == lease.placement, peer.isServing(key.hash) else { return false }
+        guard peer.access(to: key.hash).mayFill(loadedUnder: lease.placement, current: peer.table.routing.digest) else { return false }
         let result: WriteResult = key.withView { key in
             content.withView { content in
                 if case .value(let value, _, _, _) = content {
@@ -160,8 +159,7 @@ struct KeyOwner: KeyHolder {
             let timeout = isRequired ? deadline?.remaining ?? peer.configuration.requestTimeout : .milliseconds(250)
             let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
             if isRequired, !isConfirmed { throw unconfirmed }
-            // After a pause, the write may have reached the replicas only after a successor had taken over without it.
-            guard peer.lease.isHeld, peer.lease.generation == generation else {
+            guard OwnerWrite.mayAcknowledge(storedIn: generation, current: peer.lease.generation, holdsLease: peer.lease.isHeld) else {
                 throw PeerCacheError(.indeterminate, "The key's owner lost contact with the cluster before the write was acknowledged.")
             }
         }
@@ -242,7 +240,10 @@ struct KeyOwner: KeyHolder {
         // Before anything is looked for: if it is still the same when the change is written, nothing was missed.
         let guardStamp = cache.guardStamp(key)
         if peer.admitRequest(for: key.hash, peer.table.routing) {
-            if let found = cache.held(key) { return Look(found: found, guardStamp: found.stamp, turn: turn) }
+            if let found = cache.held(key) {
+                recordRead(key.hash)
+                return Look(found: found, guardStamp: found.stamp, turn: turn)
+            }
             var look = await recoverForChange(key, above: guardStamp) ?? Look(found: nil, guardStamp: guardStamp)
             look.turn = turn
             // A false miss would reset the value, so the slot must not have been released meanwhile.

@@ -19,7 +19,7 @@ extension RequestServer {
             write(KeyOwner.Write(content: .tombstone(), written: request.wire.stamp), request)
         case .lock, .unlock, .validate: break
         case .apply, .fill, .inspect, .keys, .readClock, .clearCache, .claim, .pull, .compare, .seal, .read, .store,
-            .introduce, .status, .outdate, .outdateBuckets, .owe, .renewLease, .everywhere, .removeTags:
+            .introduce, .status, .outdate, .outdateBuckets, .owe, .renewLease, .noteReads, .everywhere, .removeTags:
             break
         }
     }

@@ -84,6 +84,7 @@ final class RequestServer: PeerRequestHandler {
         case .outdateBuckets: outdateBuckets(request, reply)
         case .owe: owe(request, reply)
         case .renewLease: renewLease(reply)
+        case .noteReads: noteReads(request, reply)
         case .everywhere: compareEverywhere(request, reply)
         }
     }

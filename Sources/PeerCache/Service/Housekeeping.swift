@@ -20,13 +20,14 @@ struct Housekeeping {
         while !Task.isCancelled {
             _ = core.clock.noteSuspension()
             if core.clock.suspendedNanoseconds != suspended {
-                suspended = core.clock.suspendedNanoseconds
+                let before = exchange(&suspended, with: core.clock.suspendedNanoseconds), duration = suspended - before
                 core.near.suspect(Slot.all)  // their time stood still
-                core.lease.update(core) { $0.discardRenewals(now: $1) }
+                core.lease.update(core) { $0.discardRenewals(suspendedFor: duration, now: $1) }
             }
             core.dropWhatIsOver()
             core.coherence.tick()
             core.copies.tick(core)
+            core.sendRecentReads()
             core.journal.tick(core)
             core.cacheLinks.activateLinks(core)
             core.pendingRemovals.tick(core)

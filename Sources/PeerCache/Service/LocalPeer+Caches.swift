@@ -138,6 +138,7 @@ extension LocalPeer {
         }
         do throws(StoreError) {
             let index = try store.register(name)
+            store.setWatermarkIsolated(options.scheme == nil, index)
             if types.isVersioned { store.setVersioned(index) }
             if options.afterlife > 0 { store.setAfterlife(index, ticks: options.afterlife) }
             if let memoryMax = options.memoryMax { try store.setQuota(index, memoryMax.bytes) }

@@ -54,6 +54,12 @@ package struct OwnerWrite: Sendable {
         return nil
     }
 
+    /// Whether a write may be acknowledged after waiting for its replicas. If the lease has lapsed since the write was stored, it may have
+    /// reached them only after a successor had taken over without it.
+    package static func mayAcknowledge(storedIn generation: UInt64, current: UInt64, holdsLease: Bool) -> Bool {
+        holdsLease && generation == current
+    }
+
     /// - Parameter others: The number of replicas.
     package func next(after result: WriteResult, others: Int) -> Step {
         switch result {

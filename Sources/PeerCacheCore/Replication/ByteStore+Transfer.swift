@@ -13,8 +13,10 @@ extension ByteStore {
     ) throws(WireError) -> PageResult {
         var result = PageResult()
         result.bytes = page.count
-        var caches: [CacheIndex?]?, listed = Set<BucketIndex>()  // The set is used only for lookups.
+        var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
+        var listed = Set<BucketIndex>()  // Used only for lookups.
         (result.slots, result.next) = try PageReader.page(page) { bucket, names in
+            if caches == nil { for (name, stamp) in bucket.watermarks { if let cache = context.cache(name) { watermarks[cache] = stamp } } }
             let known = caches ?? names.map(context.cache)
             caches = known
             listed.insert(bucket.index)
@@ -24,7 +26,9 @@ extension ByteStore {
             guard mode.isReplacement else { return merge(entries, mode, isReloadable, context, &result) }
 
             let floors = context.floors(bucket, known)
-            let floor = { (cache: CacheIndex) in context.isConcerned(cache, slot) ? floors[cache] ?? bucket.floor : .zero }
+            let floor = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
+                shared > .zero && context.isConcerned(cache, slot) ? floors[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
+            }
             discardReplacedEntries(of: bucket.index, by: entries, floor: floor, mode, isReloadable, context)
             let deferredBefore = result.deferred.count
             for (entry, id) in entries { takeIn(entry, id, context, &result) }
@@ -51,7 +55,10 @@ extension ByteStore {
         _ result: inout PageResult
     ) {
         for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
-            if case .mergeDiverged = mode, entry.kind != .tombstone, !isReloadable(id.cache), held(id, entry.key.bytes) != nil { continue }
+            if entry.kind != .tombstone {
+                if case .mergeRemovals = mode { continue }
+                if case .mergeDiverged = mode, !isReloadable(id.cache), held(id, entry.key.bytes) != nil { continue }
+            }
             takeIn(entry, id, context, &result)
         }
     }
@@ -79,7 +86,7 @@ extension ByteStore {
                 case .replace(let since): stamp.clock >= since && isPossiblyCurrent
                 case .replaceDiverged(let since):
                     stamp.clock >= since && isPossiblyCurrent && (theirs[key] == nil || isReloadable(id.cache))
-                case .merge, .mergeDiverged: true
+                case .merge, .mergeDiverged, .mergeRemovals: true
                 }
             if !isKept { key.bytes.withUnsafeBytes { discard(id, $0, stamped: stamp) } }
         }

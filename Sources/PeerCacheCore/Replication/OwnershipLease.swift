@@ -13,6 +13,12 @@ package struct OwnershipLease: Sendable {
         case heldInIsolation
     }
 
+    /// Changes of the lease that the ``ReplicaMachine`` has not handled yet.
+    package struct Change: Sendable {
+        package let inputs: [ReplicaMachine.Input]
+        fileprivate let generation: UInt64
+    }
+
     private struct Voter: Sendable {
         /// The time at which the latest acknowledged renewal was sent.
         var renewedAt: Int64
@@ -35,10 +41,13 @@ package struct OwnershipLease: Sendable {
     private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
-    /// Increases with every change of ``status``.
+    /// Increases with every change of ``status``, and after a long pause.
     package private(set) var generation: UInt64 = 0
     /// The time at which the lease lapses unless it is renewed.
-    package private(set) var expiry = never
+    private var expiry = never
+    private var handledGeneration: UInt64 = 0
+    /// The generation that began after the latest long pause.
+    private var resumedGeneration: UInt64 = 0
 
     /// - Parameters:
     ///   - duration: How long a renewal is valid after it was sent.
@@ -49,6 +58,21 @@ package struct OwnershipLease: Sendable {
         self.isolationTimeout = min(isolationTimeout.nanosecondsSaturating, .max / 4)
         members[me] = Voter(renewedAt: .max / 2)
     }
+
+    /// Whether a voter acknowledges the renewal of a member, given its own record of that member.
+    package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
+
+    /// The time until which this peer may serve. After a lapse, requests must keep failing until the machine has marked the slots as
+    /// unavailable, even if the lease has been renewed.
+    package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
+
+    /// The driver passes these inputs to the machine, and then calls ``acknowledge(_:)``.
+    package var pendingChange: Change? {
+        guard generation != handledGeneration else { return nil }
+        return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.authority(status)], generation: generation)
+    }
+
+    package mutating func acknowledge(_ change: Change) { handledGeneration = change.generation }
 
     /// The members to send renewals to.
     package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
@@ -71,19 +95,27 @@ package struct OwnershipLease: Sendable {
     package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
         // A lapse must be noticed even if this renewal ends it.
         tick(now: now)
-        members.change(voter) { $0.renewedAt = max($0.renewedAt, sentAt) }
+        // A member that this peer still believes dead is not in its placement. If its vote counted when a partition ends, this peer would
+        // take over all slots without asking the majority.
+        members.change(voter) { if $0.lostAt == nil { $0.renewedAt = max($0.renewedAt, sentAt) } }
         tick(now: now)
     }
 
     /// The machine was suspended. The monotonic clock was stopped meanwhile, so the earlier renewals prove nothing.
-    package mutating func discardRenewals(now: Int64) {
-        let me = me
-        members.updateAll { peer, voter in if peer != me { voter.renewedAt = Self.never } }
+    package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
+        let me = me, suspension = min(max(0, suspension), .max / 4)
+        members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
         tick(now: now)
     }
 
     package mutating func tick(now: Int64) {
         guard hasJoined else { return }
+        // The peer's own vote expires too. It can be a majority by itself, and the others stop waiting for it after `isolationTimeout`.
+        if let own = members[me], now >= own.renewedAt + duration {
+            generation += 1
+            resumedGeneration = generation
+        }
+        members[me] = Voter(renewedAt: now + isolationTimeout)
         expiry = majorityRenewedAt + duration
         if now >= expiry, let lostAt = members.values.compactMap(\.lostAt).max(), now - lostAt >= isolationTimeout {
             members.removeAll { _, voter in voter.lostAt != nil }

@@ -46,7 +46,7 @@ extension ReplicaMachine {
     ///
     /// A replica of a5176cb may copy from the previous owner, which releases some caches as soon as the new owner serves. The page would
     /// then look complete, so it is refused.
-    package func canSendPage(of slot: Slot, to asker: PeerID) -> Bool {
+    func canSendPage(of slot: Slot, to asker: PeerID) -> Bool {
         guard states[slot].copy != nil else { return false }
         return placement.owner(of: slot) == asker || !lacksCaches(of: slot, neededBy: placement.index(of: asker))
     }

@@ -1,6 +1,6 @@
 /// Keeps replicas in sync with their owners (`Protocol.md, "Replicas"`).
 extension ReplicaMachine {
-    /// The slots for which this peer is waiting for one owner.
+    /// The slots for which this peer is waiting for one member.
     struct OwnerPoll: Sendable {
         var slots = SlotSet()
         var call: CallID?
@@ -11,13 +11,29 @@ extension ReplicaMachine {
     // MARK: On the replica
 
     /// Keeps the copies of these slots unchanged until their owners serve them.
+    ///
+    /// If this peer is about to discard entries, it first waits for the replicas that take its place. Otherwise the owner would have the
+    /// only copy for a while, and one crash would lose the slot.
     mutating func awaitOwner(of slots: [Slot], _ effects: inout [Effect]) {
         for slot in slots {
             enter(.awaitingOwner, slot, &effects)
-            guard let owner = placement.owner(of: slot) else { continue }
-            if !polls.contains(owner) { polls[owner] = OwnerPoll() }
-            polls.change(owner) { $0.slots.insert(slot) }
+            var holders = 1
+            if let copy = states[slot].copy, copy.isComplete, !copy.isStale {
+                holders = copies.last { copy.rank < $0 && $0 <= states[slot].rank } ?? 1
+            }
+            poll(rank: max(0, placement.peerIndices(of: slot, copies: holders).count - 1), about: slot)
         }
+    }
+
+    private mutating func poll(rank: Int, about slot: Slot) {
+        (states[slot].awaitedRank, states[slot].call) = (rank, nil)
+        guard let member = awaitedMember(of: slot) else { return }
+        if !polls.contains(member) { polls[member] = OwnerPoll() }
+        polls.change(member) { $0.slots.insert(slot) }
+    }
+
+    func awaitedMember(of slot: Slot) -> PeerID? {
+        placement.peerIndices(of: slot, copies: states[slot].awaitedRank + 1).last.map { placement.members[Int($0)].id }
     }
 
     mutating func pollOwners(_ effects: inout [Effect]) {
@@ -31,20 +47,22 @@ extension ReplicaMachine {
     }
 
     mutating func ownerReported(
-        _ id: CallID, by owner: PeerID, _ report: SlotReport?, about slots: SlotSet, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
+        _ id: CallID, by member: PeerID, _ report: SlotReport?, about slots: SlotSet, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
     ) {
-        guard var poll = polls[owner], poll.call == id else { return }
-        // A slow owner is polled less often, so that the reports do not take the time that its takeover needs.
-        let interval = max(configuration.ownerPollInterval, (now - poll.sentAt) * 2)
-        (poll.call, poll.dueAt) = (nil, now + (report == nil ? configuration.disagreementRetry : interval))
-        if let report {
-            for slot in slots.slots where states[slot].call == id {
-                guard let theirs = report[slot], theirs.isServing else { continue }
-                poll.slots.remove(slot)
-                follow(theirs, of: owner, in: slot, isEmpty: isEmpty, &effects)
+        guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
+        // A slow member is polled less often, so that the reports do not take the time that its transfers need.
+        let dueAt = now + (report == nil ? configuration.disagreementRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
+        polls.change(member) { ($0.call, $0.dueAt) = (nil, dueAt) }
+        guard let report else { return }
+        for slot in slots.slots where states[slot].call == id {
+            if states[slot].awaitedRank > 0 {
+                guard report[slot]?.isCatchingUp != true else { continue }
+                polls.change(member) { $0.slots.remove(slot) }
+                poll(rank: states[slot].awaitedRank - 1, about: slot)
+            } else if let theirs = report[slot], theirs.isServing {
+                follow(theirs, of: member, in: slot, isEmpty: isEmpty, &effects)
             }
         }
-        polls[owner] = poll
     }
 
     /// The owner serves the slot, so this peer can discard what it no longer replicates, and copy what it lacks.

@@ -27,6 +27,13 @@ extension ReplicaMachine {
         retakeOwnedSlots(&effects)
     }
 
+    /// Marks all copies until they have been compared with those of the other members.
+    mutating func markDormant(_ effects: inout [Effect]) {
+        for slot in Slot.all { states[slot].copy?.isDormant = true }
+        awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)
+        retakeOwnedSlots(&effects)
+    }
+
     /// Stops serving until the other members have confirmed that this peer's copies are still the best ones.
     mutating func retakeOwnedSlots(_ effects: inout [Effect]) {
         for slot in Slot.all where states[slot].phase == .owner {
@@ -111,7 +118,7 @@ extension ReplicaMachine {
                 plans[key]
                 ?? TransferPlan(
                     takingOver: own, as: me, others: zip(round.reports.keys, reported).compactMap { peer, copy in copy.map { (peer, $0) } },
-                    origin: origin, clock: now.hlc)
+                    origin: origin, clock: now.hlc, startTimes: placement.members.map(\.started))
             plans[key] = plan
             if plan.discardsOwnCopy { effects.append(.store(slot, .release(rank: .max))) }
             start(plan, for: slot, &effects)

@@ -30,6 +30,15 @@ extension ReplicaMachine {
         return modes
     }
 
+    /// Returns the part of another member's request that this peer can send, or `nil` if the placements differ, because this peer may
+    /// then release the slots at any time. Peers of commit a5176cb send zero for the placement.
+    package func sendablePart(of request: PullRequest, to asker: PeerID, placement digest: UInt64) -> PullRequest? {
+        guard digest == 0 || digest == placement.digest else { return nil }
+        var part = request
+        part.slots = Array(request.slots.prefix { canSendPage(of: $0, to: asker) })
+        return part
+    }
+
     /// Whether a call fetches slots that requests are waiting for.
     package func isUrgent(_ id: CallID) -> Bool { if case .pull(_, _, let isUrgent) = calls[id] { isUrgent } else { false } }
 

@@ -78,6 +78,7 @@ package struct ReplicaMachine: Sendable {
             move(to: placement, present: present, copies: copies, &effects)
         case .authority(let status): authorityChanged(to: status, &effects)
         case .answered(let id, let answer): answered(id, answer, isEmpty: isEmpty, &effects)
+        case .resumed: markDormant(&effects)
         case .returned:
             retakeOwnedSlots(&effects)
             markStale(SlotSet(Slot.all), reportedBy: me, &effects)
@@ -106,6 +107,7 @@ package struct ReplicaMachine: Sendable {
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
             copy.isServing = states[slot].phase == .owner && hasReported
             copy.hasLaggingReplica = lagging.contains(slot)
+            copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
             return copy
         }
         // An owner asks for reports when it is about to start a new term.
@@ -127,6 +129,7 @@ package struct ReplicaMachine: Sendable {
             if let source = plan.steps.first?.source { sources.change(source) { $0.remove(slot) } }
             effects.append(.store(slot, .endReplacement))
         }
+        if states[slot].phase == .awaitingOwner, let member = awaitedMember(of: slot) { polls.change(member) { $0.slots.remove(slot) } }
         (states[slot].phase, states[slot].plan, states[slot].call, states[slot].nextBucket) = (phase, nil, nil, 0)
         if phase != .takingOver { demanded.remove(slot) }
         let availability = states[slot].availability(maxCopies: maxCopies)
@@ -151,7 +154,7 @@ package struct ReplicaMachine: Sendable {
         return states.count { $0.phase == .takingOver || ($0.needsTransfer && $0.rank < maxCopies) }
     }
 
-    /// The number of slots that this peer keeps only until their new owner serves them.
+    /// The number of slots that this peer keeps only until their new owner and replicas have them.
     package var owedCount: Int {
         if placement.isEmpty { return 0 }
         let maxCopies = maxCopies

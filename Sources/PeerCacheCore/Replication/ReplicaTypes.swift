@@ -33,6 +33,8 @@ extension ReplicaMachine {
         case authority(OwnershipLease.Status)
         /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
         case answered(CallID, Answer)
+        /// This peer has been paused for longer than the other members wait before they continue in isolation.
+        case resumed
         /// Another member had declared this peer dead, so owners may have stopped replicating to it.
         case returned
         /// A member could not replicate writes of these slots to this peer.

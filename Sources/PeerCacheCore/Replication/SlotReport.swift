@@ -45,7 +45,10 @@ extension SlotReport {
         append(UInt16(copies.count))
         for copy in copies {
             for clock in [copy.origin, copy.term, copy.previousTerm] { append(clock) }
-            let flags = [copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica]
+            let flags = [
+                copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica, copy.isDormant,
+                copy.isCatchingUp,
+            ]
             bytes += [copy.rank, flags.reversed().reduce(0) { $0 << 1 | ($1 ? 1 : 0) }]
         }
         var slot = 0
@@ -70,6 +73,7 @@ extension SlotReport {
             copy.previousTerm = read(offset + 16)
             (copy.isComplete, copy.isStale, copy.isLastOwner) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
             (copy.isEmpty, copy.isServing, copy.hasLaggingReplica) = (flags & 8 != 0, flags & 16 != 0, flags & 32 != 0)
+            (copy.isDormant, copy.isCatchingUp) = (flags & 64 != 0, flags & 128 != 0)
             copies.append(copy)
         }
         if end < bytes.count { positions = [UInt16](repeating: 0, count: Slot.count) }

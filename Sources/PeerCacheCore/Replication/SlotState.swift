@@ -16,6 +16,8 @@ package struct SlotCopy: Hashable, Sendable {
     package var isStale = false
     /// This peer was the owner during ``term``, and no more than one other peer can have taken over since.
     package var isLastOwner = false
+    /// This peer has been paused for so long that the other members may have continued in isolation.
+    package var isDormant = false
 
     // The remaining properties are only set in a ``SlotReport``.
 
@@ -25,6 +27,8 @@ package struct SlotCopy: Hashable, Sendable {
     package var isServing = false
     /// A replica missed one of this peer's writes and has not been told yet.
     package var hasLaggingReplica = false
+    /// This peer is a replica of the slot, and still has to copy it from the owner.
+    package var isCatchingUp = false
 
     package init(origin: UInt64 = 0, term: UInt64 = 0, rank: UInt8 = 0, isComplete: Bool = false, isLastOwner: Bool = false) {
         (self.origin, self.term, self.rank, self.isComplete, self.isLastOwner) = (origin, term, rank, isComplete, isLastOwner)
@@ -62,6 +66,8 @@ struct SlotState: Sendable {
     /// This peer's position in the slot's preference list. The owner has rank 0.
     var rank = UInt8.max
     var copy: SlotCopy?
+    /// In the phase `awaitingOwner`, the rank of the member that is being polled.
+    var awaitedRank = 0
     /// The copy must be transferred again before it can be read, even if its term matches the owner's.
     var needsTransfer = false
     /// The transfers that are left, and the copy that results from them.

@@ -8,18 +8,20 @@ package enum PageMode: Hashable, Sendable {
     case merge(since: UInt64)
     /// The page comes from a copy that another group of peers has written since the reading.
     case mergeDiverged(since: UInt64)
+    /// The same for a stale copy. Its values may have been replaced, so only its removals are taken.
+    case mergeRemovals(since: UInt64)
 
     /// The source may leave out entries that are older than this reading.
     package var oldestNeeded: UInt64 {
         switch self {
         case .replace, .replaceDiverged: 0
-        case .merge(let since), .mergeDiverged(let since): since
+        case .merge(let since), .mergeDiverged(let since), .mergeRemovals(let since): since
         }
     }
 
     package var isDiverged: Bool {
         switch self {
-        case .replaceDiverged, .mergeDiverged: true
+        case .replaceDiverged, .mergeDiverged, .mergeRemovals: true
         case .replace, .merge: false
         }
     }
@@ -27,7 +29,7 @@ package enum PageMode: Hashable, Sendable {
     package var isReplacement: Bool {
         switch self {
         case .replace, .replaceDiverged: true
-        case .merge, .mergeDiverged: false
+        case .merge, .mergeDiverged, .mergeRemovals: false
         }
     }
 }
@@ -56,10 +58,19 @@ extension TransferPlan {
     ///   - others: The other members' copies, in the order of the members' ids.
     ///   - origin: The origin of this peer's group.
     ///   - clock: The hybrid clock's reading, which is past every stamp that the reporting members have seen.
-    package init(takingOver own: SlotCopy, as me: PeerID, others: [(peer: PeerID, copy: SlotCopy)], origin: UInt64, clock: UInt64) {
+    ///   - startTimes: The clock readings at which the members started. A group with such an origin began empty.
+    package init(
+        takingOver own: SlotCopy, as me: PeerID, others: [(peer: PeerID, copy: SlotCopy)], origin: UInt64, clock: UInt64,
+        startTimes: [UInt64] = []
+    ) {
         var all = others
         all.append((me, own))
         for index in all.indices where all[index].copy.origin == 0 { all[index].copy.origin = origin }
+        // A group that continued in isolation while a peer was paused is that peer's successor, although its origin is the later one.
+        let successors = all.map(\.copy).filter { $0.isComplete && !$0.isDormant && !$0.isStale && !startTimes.contains($0.origin) }
+        for index in all.indices where all[index].copy.isDormant && successors.contains(where: { $0.origin > all[index].copy.origin }) {
+            all[index].copy.isStale = true
+        }
         let own = all[all.count - 1].copy
         all.removeAll { !$0.copy.isComplete && $0.copy.isEmpty }
 
@@ -98,6 +109,9 @@ extension TransferPlan {
             for (peer, copy) in rest where !copy.isStale && copy.isLastOwner == isLastOwner {
                 if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
             }
+        }
+        for (peer, copy) in rest where copy.isStale && copy.origin > established {
+            steps.append(Step(peer, .mergeRemovals(since: copy.origin)))
         }
 
         // The replicas stay in sync if this peer continues with exactly the last owner's content.

@@ -216,7 +216,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 .keys, .introduce, .status, .outdate, .outdateBuckets, .everywhere, .removeTags:
                 break
             case .lock, .unlock, .validate: break
-            case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease: throw .forbidden
+            case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease, .noteReads: throw .forbidden
             }
         case .gossip(let gossip): if !GossipMachine.isObserversQuestion(gossip) { throw .forbidden }
         case .invalidation: throw .forbidden

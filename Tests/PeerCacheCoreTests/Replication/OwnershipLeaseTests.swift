@@ -86,6 +86,27 @@ import Testing
         #expect(lease.status == .held)
     }
 
+    @Test func membersThatThisPeerBelievesDeadCannotRenewItsLease() {
+        var lease = joined(1, of: 3)
+        lease.update(view(3, gone: [2, 3]), now: 8 * Self.second)
+        renew(&lease, by: [2, 3], during: 9...10)
+        #expect(lease.status == .lapsed)
+        lease.update(view(3), now: 10 * Self.second)
+        renew(&lease, by: [2], during: 11...11)
+        #expect(lease.status == .held)
+    }
+
+    @Test(arguments: [(pause: 32, isNoticed: false), (34, true)] as [(pause: Int64, isNoticed: Bool)])
+    func peerThatIsMajorityByItselfNoticesPauseBeyondIsolationTimeout(_ test: (pause: Int64, isNoticed: Bool)) throws {
+        var lease = joined(1, of: 2)
+        lease.acknowledge(try #require(lease.pendingChange))
+        #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed)
+        lease.tick(now: test.pause * Self.second)
+        #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed, "It stays invalid until the machine has been told.")
+        let inputs = lease.pendingChange?.inputs ?? []
+        #expect(inputs.contains { if case .resumed = $0 { true } else { false } } == test.isNoticed)
+    }
+
     @Test func largeClusterHasBoundedVoters() { #expect(joined(100, of: 100).voters.count == OwnershipLease.maxVoters) }
 
     @Test func suspensionEndsLease() {

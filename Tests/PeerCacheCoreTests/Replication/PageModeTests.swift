@@ -34,6 +34,16 @@ import Testing
         #expect(target.held(key)?.stamp == stamp(5))
     }
 
+    @Test func mergeOfRemovalsTakesNoValues() throws {
+        source.apply(key, stamp(20))
+        try transfer(.mergeRemovals(since: stamp(10).clock), isReloadable: true)
+        #expect(target.held(key) == nil)
+        target.apply(key, stamp(5))
+        source.applyTombstone(key, stamp(30))
+        try transfer(.mergeRemovals(since: stamp(10).clock))
+        #expect(target.held(key)?.isTombstone == true)
+    }
+
     @Test func replacementDiscardsEntryThatSourceLacks() throws {
         target.apply(key, stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock))

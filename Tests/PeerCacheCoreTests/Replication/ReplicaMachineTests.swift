@@ -115,6 +115,39 @@ import Testing
         #expect(cluster.pages.contains { $0.to == 0 && $0.modes[slot]?.isReplacement == true })
     }
 
+    @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
+        var cluster = try settled(2, copies: [2])
+        let (ofPaused, ofOther) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.handle(.authority(.heldInIsolation), at: 1)
+        cluster.run()
+        cluster.unresponsive = []
+        cluster.handle(.resumed, at: 0)
+        try cluster.place([0, 1])
+        cluster.run(seconds: 2)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(cluster.pages.allSatisfy { $0.to == 0 }, "Nothing of the paused peer may replace a later write.")
+        for slot in [ofPaused, ofOther] {
+            #expect(cluster.pages.contains { if case .replace = $0.modes[slot] { true } else { false } })
+        }
+    }
+
+    @Test func displacedReplicaKeepsItsCopyUntilSuccessorHasCopiedSlot() throws {
+        var cluster = try settled(3, copies: [2])
+        let before = cluster.placement
+        try cluster.place([0, 1], leaving: [2])
+        let kept = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
+        let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
+        // Owners may fetch their slots, but replicas may not.
+        cluster.run(seconds: 2) { call in
+            if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
+        }
+        #expect(cluster.machines[2].owedCount >= kept && kept > 0)
+        cluster.run(seconds: 2)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+    }
+
     @Test func replicaThatMissedWriteIsUnavailableUntilItHasCopiedSlot() throws {
         var cluster = try settled(2, copies: [2])
         let slot = try #require(cluster.slots(ownedBy: 0).first)

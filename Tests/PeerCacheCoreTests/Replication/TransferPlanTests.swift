@@ -27,6 +27,21 @@ import Testing
         #expect(plan.result.term == 500 && plan.result.previousTerm == 100)
     }
 
+    @Test func staleCopyOfAnotherGroupContributesItsRemovals() {
+        var other = SlotCopy(origin: 300, term: 300, rank: 1, isComplete: true)
+        other.isStale = true
+        #expect(plan(lastOwner, other).steps == [.init(a, .mergeRemovals(since: 300))])
+    }
+
+    @Test func dormantCopyYieldsToSuccessorButNotToPeerThatStartedAlone() {
+        var own = lastOwner
+        own.isDormant = true
+        let other = SlotCopy(origin: 300, term: 300, isComplete: true, isLastOwner: true)
+        #expect(plan(own, other).steps == [.init(a, .replace(keepingSince: 500))])
+        let meeting = TransferPlan(takingOver: own, as: me, others: [(a, other)], origin: 10, clock: 500, startTimes: [10, 300])
+        #expect(meeting.steps == [.init(a, .mergeDiverged(since: 300))])
+    }
+
     @Test func replicasCopyAgainIfOneOfThemMissedWrite() {
         var owner = lastOwner
         owner.hasLaggingReplica = true

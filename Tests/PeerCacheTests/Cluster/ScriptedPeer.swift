@@ -78,6 +78,7 @@ final class ScriptedPeer: Sendable {
 
         func handle(_ request: WireRequest, on connection: PeerConnection) {
             if request.kind == .renewLease { return connection.respond(WireResponse(id: request.id, status: .ok)) }
+            if request.kind == .noteReads { return }
             kinds.withLock { $0.append(request.kind) }
             if answer(request, connection) { return }
             if request.id != 0, let status = script(request.kind) { connection.respond(WireResponse(id: request.id, status: status)) }

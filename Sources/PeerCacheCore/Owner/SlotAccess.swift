@@ -1,0 +1,29 @@
+/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "At the owner"`).
+///
+/// This is a snapshot, which the driver creates again for each check.
+package struct SlotAccess: Sendable {
+    package enum Admission: Sendable {
+        case admitted
+        case refused
+        /// The request is refused because the slot is being taken over. The driver asks the ``ReplicaMachine`` to fetch it next.
+        case demanded
+    }
+
+    private let availability: SlotAvailability
+    private let holdsLease: Bool
+
+    package init(_ availability: SlotAvailability, holdsLease: Bool) { (self.availability, self.holdsLease) = (availability, holdsLease) }
+
+    /// Whether this peer owns the slot, has all of it, and holds its lease.
+    package var isServing: Bool { availability == .owner && holdsLease }
+
+    /// Whether the copy is in sync, at the owner or at a replica.
+    package var isReadable: Bool { availability != .unavailable && holdsLease }
+
+    /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
+    package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .demanded }
+
+    /// Whether the result of a load may be stored. If the placement has changed since the load began, another peer may have owned the key
+    /// meanwhile, so the result is only for the readers that wait for it.
+    package func mayFill(loadedUnder placement: UInt64, current: UInt64) -> Bool { placement == current && isServing }
+}
