@@ -8,15 +8,28 @@ extension SimulatedReplicas {
 
     mutating func begin(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        let kind: CallerOperation.Kind = operation.key >= scenario.keys ? .change : operation.isRead ? .read(loads: true) : .write
-        operations[id]?.way = CallerOperation(kind, timeout: Self.patience, now: now)
+        let way = callerOperation(for: operation)
+        operations[id]?.way = way
+        operations[id]?.beganAt = now
         goOn(id, after: .begins)
+    }
+
+    private func callerOperation(for operation: Operation) -> CallerOperation {
+        let kind: CallerOperation.Kind =
+            switch operation.use {
+            case .increment: .change
+            case .read: .read(loads: false, isPatient: true)
+            case .logout, nil: operation.isRead ? .read(loads: true) : .write
+            }
+        return CallerOperation(kind, timeout: Self.patience, now: now)
     }
 
     mutating func goOn(_ id: OperationID, after event: CallerOperation.Event) {
         guard var operation = operations[id] else { return }
         let caller = operation.caller, placement = peers[caller].placement
         guard peers[caller].isAlive, pause?.peer != caller else { return end(id) }
+        if scenario.mutant == .restartsDeadline, event == .waited(hasCome: true) { operation.way = callerOperation(for: operation) }
+        operation.isWriting = false
         let step = operation.way.next(after: event, owner: placement.owner(of: slot(operation.key)), now: now)
         if case .wait(let other, let nanoseconds) = step {
             (operation.waitsFor, operation.waitsUntil) = (other, now + nanoseconds)
@@ -27,16 +40,20 @@ extension SimulatedReplicas {
         switch step {
         case .ask(let owner):
             guard let index = peers.firstIndex(where: { $0.id == owner }) else { return }
-            if operation.key >= scenario.keys {
+            if now - operation.beganAt > Self.patience {
+                problem = "operation \(id) is retried after its deadline, at \(now / 1_000_000) ms"
+            }
+            if operation.use == .increment || operation.use == .read {
                 send(caller, index, .look(id, key: operation.key))
             } else if operation.isRead {
                 send(caller, index, .get(id, key: operation.key))
             } else {
-                send(caller, index, .write(id, key: operation.key, row: operation.row))
+                send(caller, index, .write(id, key: operation.key, row: operation.row, seen: nil))
             }
         // What copies answer for a silent owner may be older than what was confirmed.
         case .askCopies: goOn(id, after: .heldNowhere(isReached: true))
         case .wait(_, let nanoseconds): queue.push(.look(id), at: now + min(nanoseconds, Self.looksEvery))
+        case .load where operation.use == .read: end(id)
         case .load:
             let row = rows[operation.key]
             send(caller, caller, .got(id, row: row.exists ? row.version : nil, isHit: false))
@@ -50,6 +67,7 @@ extension SimulatedReplicas {
     /// Whether what a caller waits for has come.
     mutating func look(_ id: OperationID) {
         guard let operation = operations[id] else { return }
+        if let end = standsStill(operation.caller) { return queue.push(.look(id), at: end) }
         let other = operation.waitsFor.flatMap { id in peers.firstIndex { $0.id == id } }
         let isConnected = other.map { peers[$0].isAlive && side[$0] == side[operation.caller] } ?? false
         let hasCome = isConnected || peers[operation.caller].placement.digest != operation.asked
@@ -60,11 +78,14 @@ extension SimulatedReplicas {
     /// A request or its answer was lost.
     mutating func unanswered(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        goOn(id, after: .unanswered(.closed, mayHaveWritten: !operation.isRead))
+        goOn(id, after: .unanswered(.closed, mayHaveWritten: operation.use == .increment ? operation.isWriting : !operation.isRead))
     }
 
     private mutating func end(_ id: OperationID) {
         guard let operation = operations.removeValue(forKey: id) else { return }
-        if !operation.isRead { isBeingWritten[operation.key] = false }
+        if operation.use == .increment, operation.way.isAmbiguous || operation.isWriting {
+            counts[operation.key - scenario.keys].unsure += 1
+        }
+        if operation.use == nil, !operation.isRead { isBeingWritten[operation.key] = false }
     }
 }

@@ -12,7 +12,7 @@ extension SimulatedReplicas {
                 let stamp = held(holder, key)?.stamp ?? .zero
                 if stamp >= promised[key] { continue }
                 problem =
-                    "key \(key), \(scenario.copies[key % scenario.copies.count]) copies: peer \(holder) holds \(stamp), and \(promised[key]) "
+                    "key \(key), \(scenario.copies[cache(of: key)]) copies: peer \(holder) holds \(stamp), and \(promised[key]) "
                     + "was confirmed, at \(now / 1_000_000) ms"
             }
             assured[key] = promised[key]
@@ -29,7 +29,7 @@ extension SimulatedReplicas {
         for key in promised.indices where promised[key] > .zero {
             let isHeld = peers.indices.contains { peers[$0].isAlive && (held($0, key)?.stamp ?? .zero) >= promised[key] }
             let hadCopies = scenario.ackedBy > 1 || (isSettled && assured[key] >= promised[key])
-            if hadCopies, !isHeld, scenario.copies[key % scenario.copies.count] > 1, scenario.keepsAll {
+            if hadCopies, !isHeld, scenario.copies[cache(of: key)] > 1, scenario.keepsAll {
                 problem = "key \(key): all copies of \(promised[key]) are lost with peer \(victim), at \(now / 1_000_000) ms"
             }
             if !hadCopies || !isHeld { promised[key] = .zero }
@@ -67,11 +67,14 @@ extension SimulatedReplicas {
         if scenario.surges, problem == nil, !isHeldByAll(table) { problem = "a slot has not all its copies" }
         checkCopies()
         checkCounts()
+        checkSessionCopies()
         for key in 0..<scenario.keys {
             guard let any = table.placed.first else { return }
             let holders = holders(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
             let stamps = holders.map { held($0, key)?.stamp }
             if Set(stamps.compactMap { $0 }).count > 1 { problem = "key \(key): holders \(holders) hold \(stamps)" }
+            // With `ackedBy: 1`, an owner that is cut off takes its last writes with it.
+            if scenario.sessions > 0 { continue }
             for (holder, stamp) in zip(holders, stamps) {
                 guard let stamp, stamp < newest[key] else { continue }
                 // A value that a replica silently missed may expire or lose its tag before a repair. An older tombstone then stays,

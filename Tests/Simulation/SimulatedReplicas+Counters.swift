@@ -1,76 +1,98 @@
 import PeerCacheCore
 internal import PeerCacheTestTools
 
-/// Keys that are incremented by `update`: whoever owns them, no confirmed increment is lost and none counts twice.
+/// Keys without a data source. Counters are incremented by `update`, and no acknowledged increment may be lost or count twice. A session
+/// is a counter that is incremented once and then only read, until it is logged out.
 extension SimulatedReplicas {
-    /// Crashes and divisions may take increments with them.
-    private var countsAll: Bool { scenario.keepsAll && !scenario.isStale }
+    enum SessionUse { case increment, read, logout }
+
+    struct Count {
+        enum Logout { case unknown, acknowledged }
+
+        /// The acknowledged increments, and those whose outcome is unknown.
+        var sure = 0, unsure = 0
+        var logout: Logout?
+        var changedAt: Int64 = 0
+    }
+
+    /// With `ackedBy: 1`, crashes and partitions may lose increments.
+    private var countsAll: Bool { scenario.sessions > 0 || scenario.keepsAll && !scenario.isStale }
+
+    // MARK: Callers
 
     mutating func beginCount() {
-        let callers = (table?.placed ?? []).filter { peers[$0].isAlive && peers[$0].version >= 0 && !isApart($0) }
+        let candidates = scenario.sessions > 0 ? Array(peers.indices) : table?.placed ?? []
+        let callers = candidates.filter { index in
+            peers[index].isAlive && peers[index].version >= 0 && standsStill(index) == nil && (scenario.sessions > 0 || !isApart(index))
+        }
         guard let caller = callers.randomElement(using: &random) else { return }
-        // Two at once now and then.
+        // Sometimes two at once, so that one overtakes the other.
         for _ in 0..<Int.random(in: 1...2, using: &random) {
-            let counter = Int.random(in: counts.indices, using: &random)
+            let number = Int.random(in: counts.indices, using: &random)
+            guard let use = chooseUse(of: number, by: caller) else { continue }
+            if use == .logout { counts[number].logout = .unknown }
             lastOperation += 1
-            let operation = Operation(key: scenario.keys + counter, caller: caller, isRead: true, floor: counts[counter].sure)
-            operations[lastOperation] = operation
+            operations[lastOperation] = Operation(
+                key: scenario.keys + number, caller: caller, isRead: use == .read, floor: counts[number].sure, use: use)
             queue.push(.begin(lastOperation), at: now)
         }
     }
 
-    // MARK: Callers
+    private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
+        let count = counts[number]
+        // A key that the cluster does not have would carry over from another group.
+        if count.sure == 0 { return isApart(caller) ? nil : .increment }
+        if number < scenario.counters { return .increment }
+        // The peers' clocks differ, so a logout in another group must come well after the login.
+        if isApart(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
+            return .logout
+        }
+        // If the other values are reloadable, even idle sessions must stay.
+        return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
+    }
 
-    mutating func looked(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int) {
+    mutating func looked(_ id: OperationID, _ row: Int?, _ seen: Stamp, by owner: Int, isApart: Bool) {
         guard let operation = operations[id] else { return }
-        if row ?? 0 < operation.floor, countsAll {
+        if row ?? 0 < operation.floor, countsAll, !isApart, counts[operation.key - scenario.keys].logout == nil {
             problem =
                 "counter \(operation.key) is \(row ?? 0) at peer \(owner), after \(operation.floor) increments, at \(now / 1_000_000) ms"
         }
-        send(operation.caller, owner, .count(id, key: operation.key, row: (row ?? 0) + 1, seen: seen))
+        guard operation.use == .increment else {
+            figures.sessionReads += 1
+            return operations[id] = nil
+        }
+        operations[id]?.isWriting = true
+        send(operation.caller, owner, .write(id, key: operation.key, row: (row ?? 0) + 1, seen: seen))
     }
 
-    /// - Parameter step: `nil` if the request or its response was lost.
-    mutating func counted(_ id: OperationID, _ step: OwnerWrite.Step?) {
-        guard let operation = operations[id] else { return }
-        switch step {
-        case .copy: counts[operation.key - scenario.keys].sure += 1
-        case nil: counts[operation.key - scenario.keys].unsure += 1
-        case .overtaken, .refuse, .tooLate:
-            if step == .overtaken { figures.overtaken += 1 }
-            return goOn(id, after: step == .refuse ? .refused(isAgreed: true) : .overtaken)
-        case .superseded: problem = "an increment was superseded"
+    mutating func counted(_ operation: Operation, isApart: Bool) {
+        let number = operation.key - scenario.keys
+        counts[number].changedAt = now
+        if isApart { figures.writesApart += 1 }
+        if operation.use == .logout {
+            counts[number].logout = .acknowledged
+        } else if !isApart {
+            // An increment in another group started from a false miss, so it must not count.
+            counts[number].sure += 1
+            figures.counted += 1
         }
-        figures.counted += 1
-        operations[id] = nil
     }
 
     // MARK: Owners
 
     mutating func look(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int) {
-        guard admitRequest(index, key) else { return send(index, caller, .notOwner(id)) }
-        send(index, caller, .looked(id, row: held(index, key)?.row, guardStamp(index, key)))
-    }
-
-    mutating func count(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int, _ row: Int, _ seen: Stamp) {
-        guard admitRequest(index, key) else { return send(index, caller, .counted(id, .refuse)) }
-        var write = OwnerWrite(ackedBy: 1, isCallerHere: false, seen: seen)
-        let (result, stamp) = put(index, key, row, &write)
-        let step = write.next(after: result, others: holders(of: key, by: peers[index].placement).count - 1)
-        if case .copy = step { copy(index, key, stamp, row) }
-        send(index, caller, .counted(id, step))
+        guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(id)) }
+        send(index, caller, .looked(id, row: read(index, key), guardStamp(index, key), isApart: hasFoundedOwnGroup(index)))
     }
 
     // MARK: In the end
 
     mutating func checkCounts() {
         guard countsAll, problem == nil, let any = table?.placed.first else { return }
-        for (counter, count) in counts.enumerated() {
-            let key = scenario.keys + counter
-            guard let owner = holders(of: key, by: peers[any].placement).first,
-                let index = peers.firstIndex(where: { $0.id == owner })
-            else { continue }
-            let row = held(index, key)?.row ?? 0
+        for (number, count) in counts.enumerated() where count.logout == nil {
+            let key = scenario.keys + number
+            guard let owner = holders(of: key, by: peers[any].placement).first.flatMap(index(of:)) else { continue }
+            let row = held(owner, key)?.row ?? 0
             if !(count.sure...count.sure + count.unsure ~= row) {
                 problem = "counter \(key) is \(row) in the end, after \(count.sure) increments and \(count.unsure) that are unknown"
             }

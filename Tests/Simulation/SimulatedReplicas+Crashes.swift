@@ -13,6 +13,7 @@ extension SimulatedReplicas {
     struct Unconfirmed {
         let caller: Int
         let stamp: Stamp
+        let leaseGeneration: UInt64
         /// Confirmations that are still needed.
         var left: Int
         /// Holders that have not answered.
@@ -47,7 +48,12 @@ extension SimulatedReplicas {
         guard var write = unconfirmed[id], write.stamp == stamp else { return }
         (write.left, write.others) = (write.left - 1, write.others - 1)
         unconfirmed[id] = write.left > 0 ? write : nil
-        if write.left == 0 { send(owner, write.caller, .written(id, stamp)) }
+        guard write.left == 0 else { return }
+        let generation = peers[owner].lease.generation
+        guard OwnerWrite.mayAcknowledge(storedIn: write.leaseGeneration, current: generation, holdsLease: holdsLease(owner)) else {
+            return unanswered(id)
+        }
+        send(owner, write.caller, .written(id, stamp, isApart: false))
     }
 
     mutating func lacksCopy(_ id: OperationID, _ stamp: Stamp) {

@@ -4,20 +4,26 @@ import PeerCacheCore
 extension SimulatedReplicas {
     /// Shorter than ``failureDetection``, as in the library.
     static let leaseDuration = Duration.milliseconds(600)
-    static let isolationTimeout = Duration.milliseconds(800)
     /// The time in nanoseconds until an unresponsive member is declared dead.
     static let failureDetection: Int64 = 700_000_000
     private static let renewalInterval: Int64 = 100_000_000
 
-    func holdsLease(_ index: Int) -> Bool { peers[index].lease.status != .lapsed && now < peers[index].lease.expiry }
+    func holdsLease(_ index: Int) -> Bool {
+        now < peers[index].lease.validUntil || scenario.mutant == .ignoresLease && peers[index].lease.generation > 0
+    }
 
-    mutating func updateLease(_ index: Int, _ change: (inout OwnershipLease, _ now: Int64) -> Void) {
-        let generation = peers[index].lease.generation
-        change(&peers[index].lease, now)
-        guard peers[index].lease.generation != generation else { return }
+    /// A partition with sessions ends long before the minority would continue.
+    var isolationTimeout: Duration {
+        scenario.mutant == .minorityContinues ? .zero : scenario.sessions > 0 ? .seconds(60) : .milliseconds(800)
+    }
+
+    mutating func updateLease(_ index: Int, _ update: (inout OwnershipLease, _ now: Int64) -> Void) {
+        update(&peers[index].lease, now)
+        guard let change = peers[index].lease.pendingChange else { return }
         trace?("\(now / 1_000_000) the lease of peer \(index) is \(peers[index].lease.status)")
         if peers[index].lease.status == .lapsed { figures.lapses += 1 }
-        step(index, .authority(peers[index].lease.status))
+        if scenario.mutant != .ignoresLease || peers[index].lease.generation == 1 { for input in change.inputs { step(index, input) } }
+        peers[index].lease.acknowledge(change)
     }
 
     mutating func sendRenewals(_ index: Int) {
@@ -29,23 +35,25 @@ extension SimulatedReplicas {
         }
     }
 
-    func hasDeclaredDead(_ other: Int, at index: Int) -> Bool {
-        peers[index].known.contains(other) && !tables[peers[index].version].present.contains(other)
+    /// The record that gossip would have given a peer of another one.
+    func member(_ other: Int, at index: Int) -> Member? {
+        guard peers[index].known.contains(other) else { return nil }
+        let table = tables[peers[index].version]
+        let record = MemberRecord(id: peers[other].id, address: PeerAddress(host: "simulated", port: 1))
+        if table.present.contains(other) { return Member(record, status: table.placed.contains(other) ? .alive : .leaving) }
+        if !peers[other].isAlive, !peers[other].hasCrashed { return Member(record, status: .left) }
+        return Member(record, status: .dead, cause: peers[other].hasCrashed ? .crashed : .silent)
     }
 
-    /// Passes a table to the lease as the member list that gossip would have produced.
     mutating func followMembers(_ index: Int, _ table: Table) {
         peers[index].known.formUnion(table.present)
-        let members = peers[index].known.map { other in
-            let record = MemberRecord(id: peers[other].id, address: PeerAddress(host: "simulated", port: 1))
-            if table.present.contains(other) { return Member(record, status: table.placed.contains(other) ? .alive : .leaving) }
-            if !peers[other].isAlive, !peers[other].hasCrashed { return Member(record, status: .left) }
-            return Member(record, status: .dead, cause: peers[other].hasCrashed ? .crashed : .silent)
-        }
-        let view = MembershipView(me: peers[index].id, members: members.sorted { $0.record.id < $1.record.id }, version: 0, digest: 0)
+        if !table.isApart { peers[index].isSearching = false }
+        let members = peers[index].known.compactMap { member($0, at: index) }.sorted { $0.record.id < $1.record.id }
+        let view = MembershipView(me: peers[index].id, members: members, version: 0, digest: 0)
+        let joins = !peers[index].isSearching || scenario.mutant == .servesWhileSearching
         updateLease(index) { lease, now in
             lease.update(view, now: now)
-            lease.join(now: now)
+            if joins { lease.join(now: now) }
         }
     }
 }

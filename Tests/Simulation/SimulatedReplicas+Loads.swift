@@ -7,7 +7,7 @@ extension SimulatedReplicas {
     static let life: Int64 = 1_500
     static let afterlife: UInt32 = 300
 
-    var ttl: Duration? { scenario.expires ? .milliseconds(Self.life) : nil }
+    func ttl(of key: Int) -> Duration? { scenario.expires && key < scenario.keys ? .milliseconds(Self.life) : nil }
 
     mutating func load(_ index: Int, _ operation: OperationID, _ key: Int) {
         misses(index, key)
@@ -41,13 +41,13 @@ extension SimulatedReplicas {
         guard let row else {
             figures.failedLoads += 1
             // Nothing that was removed may stand in.
-            guard let expired = isServing(index, key) ? held(index, key, orExpired: true)?.row : nil else {
+            guard let expired = access(index, key).isReadable ? held(index, key, orExpired: true)?.row : nil else {
                 return queue.push(.begin(id), at: now + 5_000_000)
             }
             figures.expiredHits += 1
             return send(index, operation.caller, .got(id, row: expired, isHit: true))
         }
-        let isCurrent = peers[index].placement.digest == digest && isServing(index, key)
+        let isCurrent = access(index, key).mayFill(loadedUnder: digest, current: peers[index].placement.digest)
         if row >= 0, isCurrent, apply(index, key, lease, row) == .stored { copy(index, key, lease, row) }
         send(index, operation.caller, .got(id, row: row >= 0 ? row : nil, isHit: false))
     }

@@ -1,12 +1,39 @@
 import PeerCacheCore
 
-/// A peer's replica machine and store: a short form of what the library's `Replicator` and `RequestServer` do.
+/// Carries the messages of each peer's ``ReplicaMachine``, which ``SlotExchange`` writes and reads.
 extension SimulatedReplicas {
     func wall(_ index: Int) -> UInt64 { 1_700_000_000_000 + UInt64(now / 1_000_000) + peers[index].offset }
 
     func reading(_ index: Int) -> UInt64 { peers[index].clock.reading(wallMilliseconds: wall(index)) }
 
     func tick(_ index: Int) -> Tick { Tick(milliseconds: reading(index) >> 16) }
+
+    func index(of id: PeerID) -> Int? { peers.firstIndex { $0.id == id } }
+
+    func isReloadable(cache: Int) -> Bool { scenario.sessions == 0 || cache < scenario.copies.count - 1 }
+
+    private func exchange(_ index: Int) -> SlotExchange {
+        let caches = scenario.copies.enumerated().map { cache, copies in
+            SlotExchange.Cache(
+                index: CacheIndex(UInt16(cache)), name: Array("\(cache)".utf8), copies: copies,
+                isReloadable: isReloadable(cache: cache) || scenario.mutant == .laterWriteWinsMerge, secret: secret)
+        }
+        let peer = peers[index]
+        return SlotExchange(store: peer.store, me: peer.id, placement: peer.placement, caches: caches, now: tick(index)) { _ in true }
+    }
+
+    private func isComparable(_ index: Int) -> (Slot) -> Bool {
+        { [machine = peers[index].machine] in machine.isComparable($0, isVoting: false) }
+    }
+
+    mutating func sendRecentReads(_ index: Int) {
+        let peer = peers[index], copies = scenario.copies
+        for notice in peer.recentReads.drain(peer.placement, me: peer.id, copies: { copies[Int($0.value)] }) {
+            if let replica = self.index(of: notice.replica), scenario.mutant != .replicasIgnoreReads {
+                send(index, replica, .reads(notice))
+            }
+        }
+    }
 
     mutating func step(_ index: Int, _ input: ReplicaMachine.Input, _ placement: Placement? = nil) {
         var effects: [ReplicaMachine.Effect] = []
@@ -15,25 +42,15 @@ extension SimulatedReplicas {
         carryOut(effects, index)
         if let placement { peers[index].placement = placement }
         for effect in effects {
-            guard case .call(let id, let question, let other) = effect, let to = peers.firstIndex(where: { $0.id == other }) else {
-                continue
-            }
+            guard case .call(let id, let question, let other) = effect, let to = self.index(of: other) else { continue }
             switch question {
             case .report(let slots, _): send(index, to, .question(id, PageWriter.claim(slots), question))
             case .missed(let slots, _): send(index, to, .question(id, PageWriter.claim(slots, isMissed: true), question))
             case .pull(let pull, _, _): send(index, to, .question(id, PageWriter.pull(pull), question))
             case .compare(let buckets):
-                let isCompared = isCompared(index, with: to)
-                let own = buckets.compactMap { bucket in
-                    Slot(index: bucket.slot).flatMap { slot in
-                        peers[index].store.summary(of: bucket, now: tick(index)) { isCompared($0, slot) }
-                    }
-                }
-                send(index, to, .question(id, PageWriter.compare(own), question))
-            case .repair(let bucket):
-                guard let slot = Slot(index: bucket.slot) else { continue }
-                let pull = PullRequest(slots: [slot], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
-                send(index, to, .question(id, PageWriter.pull(pull), question))
+                let summaries = exchange(index).summaries(of: buckets, for: other, isComparable: isComparable(index))
+                send(index, to, .question(id, PageWriter.compare(summaries), question))
+            case .repair(let bucket): send(index, to, .question(id, PageWriter.pull(PullRequest(only: bucket)), question))
             }
         }
     }
@@ -69,80 +86,67 @@ extension SimulatedReplicas {
                     trace?("\(now / 1_000_000) peer \(index) reports \(copy) to \(asker) of key \(key).")
                 }
             }
-            return .bytes(PageWriter.claimAnswer(answer, floors: [], tags: store.tagRemovals))
+            return .report(exchange(index).encode(answer), tagRemovals: store.tagLog.records(since: 0))
         case .pull(let pull, let since, let digest):
-            guard peers[index].placement.digest == digest else { return .disagrees }
-            let slots = Array(pull.slots.prefix { peers[index].machine.canSendPage(of: $0, to: askerID) })
-            return slots.isEmpty ? .notHeld : page(index, PullRequest(slots: slots, bucket: pull.bucket), since: since)
-        case .repair: return bytes.withUnsafeBytes { try? PageReader.pull($0) }.map { page(index, $0) } ?? .notHeld
+            guard let part = peers[index].machine.sendablePart(of: pull, to: askerID, placement: digest) else { return .disagrees }
+            return part.slots.isEmpty
+                ? .notHeld : exchange(index).page(part, withExpired: true, since: since).map { .bytes($0) } ?? .notHeld
+        case .repair(let bucket): return exchange(index).page(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notHeld
         case .compare:
-            guard let others = bytes.withUnsafeBytes({ try? PageReader.compare($0) }) else { return .notHeld }
-            let machine = peers[index].machine
-            let differences = store.differences(
-                from: others, now: tick(index), isComplete: { machine.isComparable($0, isVoting: false) },
-                isCompared: isCompared(index, with: asker))
-            return .bytes(PageWriter.differences(differences))
-        }
-    }
-
-    private func page(_ index: Int, _ pull: PullRequest, since: UInt64 = 0) -> Response {
-        let page = peers[index].store.page(pull, now: tick(index), withExpired: scenario.expires, since: since) {
-            Array("\($0.value)".utf8)
-        }
-        return page.map { .bytes($0) } ?? .notHeld
-    }
-
-    /// Whether both peers hold the slot for a cache, as far as this one knows.
-    private func isCompared(_ index: Int, with other: Int) -> (CacheIndex, Slot) -> Bool {
-        { [placement = peers[index].placement, copies = scenario.copies, both = [peers[index].id, peers[other].id]] cache, slot in
-            let holders = placement.peers(of: slot, copies: copies[Int(cache.value)])
-            return both.allSatisfy { holders.contains($0) }
+            guard let summaries = bytes.withUnsafeBytes({ try? PageReader.compare($0) }) else { return .notHeld }
+            return .bytes(
+                PageWriter.differences(exchange(index).differences(from: summaries, of: askerID, isComparable: isComparable(index))))
         }
     }
 
     mutating func answered(_ index: Int, _ id: ReplicaMachine.CallID, _ response: Response, _ question: Question, from other: Int) {
-        guard case .bytes(let bytes) = response else {
-            if case .disagrees = response { return step(index, .answered(id, .disagrees)) }
-            return step(index, .answered(id, .notHeld))
-        }
-        var result = ReplicaMachine.Answer.none
-        let context = PageContext(
-            cache: { UInt16(String(decoding: $0, as: UTF8.self)).map(CacheIndex.init) },
-            holds: { [placement = peers[index].placement, me = peers[index].id, copies = scenario.copies] cache, slot in
-                placement.peers(of: slot, copies: copies[Int(cache.value)]).contains(me)
-            },
-            hash: { [secret] in secret.hash($1) }, accepts: { _ in true }, now: tick(index))
-        let store = peers[index].store
-        var shipped: [(Int, Stamp, Int?)] = []
-        bytes.withUnsafeBytes { bytes in
-            switch question {
-            case .report, .missed:
-                if let answer = try? PageReader.claimAnswer(bytes, floor: { _, _ in }, tags: store.take) { result = .reported(answer) }
-            case .pull(let pull, _, _):
-                let modes = peers[index].machine.pageModes(of: id)
-                if peers[index].machine.isUrgent(id) { figures.warm += pull.slots.count }
-                if let page = try? store.apply(page: bytes, asked: pull, modes: modes, isReloadable: { _ in true }, context) {
-                    figures.pages += 1
-                    if page.refused > 0 || !page.deferred.isEmpty { problem = "a page with \(page)" }
-                    result = .pulled(slots: page.slots, next: page.next, bytes: page.bytes)
-                    trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(page.slots)))
-                }
-            case .compare: if let buckets = try? PageReader.differences(bytes) { result = .differ(buckets) }
-            case .repair(let bucket):
-                let page = try? store.repair(bucket, with: bytes, context) { _, key, info, content in
-                    shipped.append((Self.key(key), info.stamp, info.isTombstone ? nil : Self.row(info.split(content).value)))
-                }
-                if let page {
-                    figures.repairs += 1
-                    result = .repaired(bytes: page.bytes)
-                }
+        let answer: ReplicaMachine.Answer
+        switch response {
+        case .disagrees: answer = .disagrees
+        case .notHeld: answer = .notHeld
+        case .report(let bytes, let tagRemovals):
+            for cache in scenario.copies.indices.map({ CacheIndex(UInt16($0)) }) {
+                peers[index].store.removeTags(tagRemovals[cache] ?? [], in: cache)
             }
+            answer = bytes.withUnsafeBytes { exchange(index).readReport($0) { _, _ in } }
+        case .bytes(let bytes): answer = bytes.withUnsafeBytes { read($0, answering: question, id, at: index, from: other) }
         }
-        // The two may have the slot in common for other caches only.
-        for (key, stamp, row) in shipped where holders(of: key, by: peers[index].placement).contains(peers[other].id) {
-            send(index, other, .apply(key: key, stamp, row: row))
+        step(index, .answered(id, answer))
+    }
+
+    private mutating func read(
+        _ bytes: UnsafeRawBufferPointer, answering question: Question, _ id: ReplicaMachine.CallID, at index: Int, from other: Int
+    ) -> ReplicaMachine.Answer {
+        switch question {
+        case .report, .missed: return .none
+        case .compare: return (try? PageReader.differences(bytes)).map { .differ($0) } ?? .none
+        case .pull(let pull, _, _):
+            if peers[index].machine.isUrgent(id) { figures.warm += pull.slots.count }
+            guard let page = exchange(index).apply(bytes, asked: pull, modes: peers[index].machine.pageModes(of: id)) else { return .none }
+            figures.pages += 1
+            if page.refused > 0 { problem = "a page with \(page)" }
+            fetchDeferred(page, at: index, from: other)
+            trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(page.slots)))
+            return .pulled(slots: page.slots, next: page.next, bytes: page.bytes)
+        case .repair(let bucket):
+            var shipped: [Message] = []
+            let page = exchange(index).repair(bucket, with: bytes, of: peers[other].id) { _, key, info, content in
+                shipped.append(.apply(key: Self.key(key), info.stamp, row: info.isTombstone ? nil : Self.row(info.split(content).value)))
+            }
+            guard let page else { return .none }
+            for message in shipped { send(index, other, message) }
+            fetchDeferred(page, at: index, from: other)
+            figures.repairs += 1
+            return .repaired(bytes: page.bytes)
         }
-        step(index, .answered(id, result))
+    }
+
+    /// Values that did not fit into a page arrive at once.
+    private mutating func fetchDeferred(_ page: PageResult, at index: Int, from other: Int) {
+        for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
+            if let (stamp, row) = held(other, key) { apply(index, key, stamp, row) }
+        }
+        for floor in page.floors { peers[index].store.raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered) }
     }
 
     // MARK: What is traced

@@ -5,18 +5,21 @@ internal import PeerCacheTestTools
 extension SimulatedReplicas {
     mutating func addPeer() throws {
         let id = PeerID(high: UInt64.random(in: 1 ... .max, using: &random), low: UInt64.random(in: 1 ... .max, using: &random))
-        let store = try ByteStore(limit: 2 << 20, shards: 1)
+        let store = try ByteStore(limit: 2 << 20, policy: scenario.policy, shards: 1)
         var configuration = ReplicaConfiguration()
         configuration.transferBytesPerSecond = 1 << (scenario.surges ? Int.random(in: 20...30, using: &random) : 30)
         configuration.repairCycle = .seconds(8)
         for cache in scenario.copies.indices {
             let index = try store.register("\(cache)")
+            store.setWatermarkIsolated(true, index)
+            guard isReloadable(cache: cache) else { continue }
             if scenario.expires { store.setAfterlife(index, ticks: Self.afterlife) }
+            if scenario.hasLoaders, scenario.mutant != .evictsWithoutPreference { try store.setReloadable(index) }
         }
         peers.append(
             Peer(
                 id: id, machine: ReplicaMachine(configuration, me: id), store: store,
-                lease: OwnershipLease(me: id, duration: Self.leaseDuration, isolationTimeout: Self.isolationTimeout),
+                lease: OwnershipLease(me: id, duration: Self.leaseDuration, isolationTimeout: isolationTimeout),
                 offset: UInt64.random(in: 0..<400, using: &random)))
         side.append(0)
         peers[peers.count - 1].began = reading(peers.count - 1)
@@ -28,6 +31,9 @@ extension SimulatedReplicas {
     var table: Table? { tables.last { !$0.isApart } }
 
     func isApart(_ index: Int) -> Bool { peers[index].version >= 0 && tables[peers[index].version].isApart }
+
+    /// Whether a peer has given up searching, and runs a cluster of its own until it meets the others.
+    func hasFoundedOwnGroup(_ index: Int) -> Bool { isApart(index) && !peers[index].isSearching }
 
     mutating func publish(placed: [Int], present: [Int], isApart: Bool = false, digest: UInt64? = nil) {
         let members = placed.map { PlacementMember(id: peers[$0].id, started: peers[$0].began) }
@@ -61,16 +67,14 @@ extension SimulatedReplicas {
             if isSettled, scenario.surges { checkCopies() }
             if scenario.isGated, !isSettled { return }
         }
+        if scenario.sessions > 0 { return try injectSessionFault(table) }
         if scenario.surges, Int.random(in: 0..<4, using: &random) > 0 { return surge(table.placed) }
         if table.present.count != table.placed.count { return }
         if scenario.pauses { return pause(table.placed) }
         if scenario.splits, Bool.random(using: &random) { return split(table.placed) }
         let isReplaced = table.placed.count < scenario.peers
         switch scenario.ackedBy > 1 ? (isReplaced ? 0 : 2) : Int.random(in: 0..<(scenario.crashes ? 3 : 2), using: &random) {
-        case 0 where table.placed.count < 7:
-            try addPeer()
-            figures.joins += 1
-            publish(placed: table.placed + [peers.count - 1], present: table.present + [peers.count - 1])
+        case 0 where table.placed.count < 7: try join(table)
         case 1 where table.placed.count > 2:
             guard let leaver = table.placed.randomElement(using: &random) else { return }
             figures.leaves += 1
@@ -82,6 +86,12 @@ extension SimulatedReplicas {
             crash(victim, table)
         default: break
         }
+    }
+
+    mutating func join(_ table: Table) throws {
+        try addPeer()
+        figures.joins += 1
+        publish(placed: table.placed + [peers.count - 1], present: table.present + [peers.count - 1])
     }
 
     mutating func crash(_ victim: Int, _ table: Table) {

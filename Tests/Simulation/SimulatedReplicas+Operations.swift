@@ -5,11 +5,21 @@ internal import PeerCacheTestTools
 /// caller does by its ``CallerOperation``.
 extension SimulatedReplicas {
     static func key(_ bytes: UnsafeRawBufferPointer) -> Int { Int(String(decoding: bytes, as: UTF8.self)) ?? -1 }
-    static func row(_ bytes: UnsafeRawBufferPointer) -> Int { Int(String(decoding: bytes, as: UTF8.self)) ?? -1 }
+    static func row(_ bytes: UnsafeRawBufferPointer) -> Int { key(UnsafeRawBufferPointer(rebasing: bytes.prefix { $0 != 0 })) }
 
     func id(_ key: Int) -> KeyID {
-        KeyID(
-            hash: Array("\(key)".utf8).withUnsafeBytes { secret.hash($0) }, cache: CacheIndex(UInt16(key % scenario.copies.count)))
+        KeyID(hash: Array("\(key)".utf8).withUnsafeBytes { secret.hash($0) }, cache: CacheIndex(UInt16(cache(of: key))))
+    }
+
+    func cache(of key: Int) -> Int {
+        let count = scenario.copies.count
+        return scenario.sessions == 0 ? key % count : key >= scenario.keys ? count - 1 : key % (count - 1)
+    }
+
+    /// The number as text, padded with zero bytes.
+    private func value(_ row: Int?, of key: Int) -> [UInt8] {
+        guard let row else { return [] }
+        return Array("\(row)".utf8) + repeatElement(0, count: key < scenario.keys ? scenario.valueBytes : 0)
     }
 
     func slot(_ key: Int) -> Slot { id(key).slot }
@@ -20,6 +30,7 @@ extension SimulatedReplicas {
             guard peers[index].isAlive else { return }
             if pause?.peer != index || pause?.isWhole == false, standsStill(index) == nil {
                 sendRenewals(index)
+                sendRecentReads(index)
                 step(index, .tick)
             }
             leaveIfDone(index)
@@ -34,10 +45,13 @@ extension SimulatedReplicas {
         case .start(let count): try start(count)
         case .meet(let group): meet(group)
         case .leave(let index): leave(index)
+        case .declareDead(let index): declareDead(index)
+        case .rejoin(let index): rejoin(index)
         case .returned(let index): if peers[index].isAlive { step(index, .returned) }
         case .loaded(let index, let operation, let key, let lease, let row, let digest, let owner):
             loaded(index, operation, key, lease, row, digest, owner: owner)
-        case .removeTag(let id): removeTag(id)
+        case .beginRemovalRound(let id): beginRemovalRound(id)
+        case .endRemovalRound(let id): endRemovalRound(id)
         case .begin(let id): begin(id)
         case .look(let id): look(id)
         case .crash(let victim): if let table { crash(victim, table) }
@@ -79,18 +93,20 @@ extension SimulatedReplicas {
         switch message {
         case .question(let id, let bytes, let question): send(to, from, .answer(id, answer(to, from, bytes, question), question))
         case .answer(let id, let bytes, let question): answered(to, id, bytes, question, from: from)
-        case .renew(let sentAt): if !hasDeclaredDead(from, at: to) { send(to, from, .renewed(sentAt: sentAt)) }
+        case .renew(let sentAt): if OwnershipLease.grantsRenewal(to: member(from, at: to)) { send(to, from, .renewed(sentAt: sentAt)) }
         case .renewed(let sentAt): updateLease(to) { [voter = peers[from].id] in $0.renew(by: voter, sentAt: sentAt, now: $1) }
         case .apply(let key, let stamp, let row): apply(to, key, stamp, row)
+        case .reads(let notice): notice.hashes.withUnsafeBytes { peers[to].store.noteReads($0, in: notice.cache) }
         case .get(let operation, let key): get(to, from, operation, key)
-        case .write(let operation, let key, let row): write(to, from, operation, key, row)
+        case .write(let operation, let key, let row, let seen): write(to, from, operation, key, row, seen: seen)
         case .got(let operation, let row, let isHit): got(operation, row, isHit: isHit)
-        case .written(let operation, let stamp): written(operation, stamp, by: from)
+        case .written(let operation, let stamp, let isApart): written(operation, stamp, by: from, isApart: isApart)
         case .notOwner(let operation): goOn(operation, after: .refused(isAgreed: true))
         case .look(let operation, let key): look(to, from, operation, key)
-        case .looked(let operation, let row, let seen): looked(operation, row, seen, by: from)
-        case .count(let operation, let key, let row, let seen): count(to, from, operation, key, row, seen)
-        case .counted(let operation, let step): counted(operation, step)
+        case .looked(let operation, let row, let seen, let isApart): looked(operation, row, seen, by: from, isApart: isApart)
+        case .overtaken(let operation):
+            figures.overtaken += 1
+            goOn(operation, after: .overtaken)
         case .yourTurn(let operation, let key, let lease, let digest): beginLoad(at: to, for: from, operation, key, lease, digest)
         case .fill(let operation, let key, let lease, let row, let digest): fill(to, operation, key, lease, row, digest)
         case .copy(let operation, let key, let stamp, let row):
@@ -115,20 +131,19 @@ extension SimulatedReplicas {
         case .question(let id, _, _): queue.push(.noAnswer(from, id), at: now + 300_000_000)
         case .apply(let key, _, _): peers[from].machine.markDirty(slot(key), at: peers[to].id)
         case .answer(let id, _, _): queue.push(.noAnswer(to, id), at: now + 300_000_000)
-        case .get(let operation, _), .got(let operation, _, _), .write(let operation, _, _), .written(let operation, _),
-            .notOwner(let operation), .look(let operation, _), .looked(let operation, _, _), .yourTurn(let operation, _, _, _),
-            .fill(let operation, _, _, _, _):
+        case .get(let operation, _), .got(let operation, _, _), .write(let operation, _, _, _), .written(let operation, _, _),
+            .notOwner(let operation), .overtaken(let operation), .look(let operation, _), .looked(let operation, _, _, _),
+            .yourTurn(let operation, _, _, _), .fill(let operation, _, _, _, _):
             unanswered(operation)
         case .askClock(let id), .clock(let id): removals[id]?.lacksClock = true
         case .removeTag, .tagRemoved: break  // asked again until all have confirmed
-        case .count(let operation, _, _, _), .counted(let operation, _): counted(operation, nil)
         case .copy(let id, let key, let stamp, _):
             peers[from].machine.markDirty(slot(key), at: peers[to].id)
             lacksCopy(id, stamp)
         case .copied(let id, let stamp): lacksCopy(id, stamp)
         case .askProgress(isRound: true): progressed(from, to, through: nil, isRound: true)
         case .progress(_, isRound: true): progressed(to, from, through: nil, isRound: true)
-        case .askProgress, .progress, .renew, .renewed: break
+        case .askProgress, .progress, .renew, .renewed, .reads: break
         case .removeOlder(let entry, let tries): removedOlder(from, entry, tries, isDone: false)
         case .removedOlder(let entry, let tries, _): removedOlder(to, entry, tries, isDone: false)
         }
@@ -179,8 +194,9 @@ extension SimulatedReplicas {
         }
     }
 
-    private mutating func written(_ id: OperationID, _ stamp: Stamp, by owner: Int) {
+    private mutating func written(_ id: OperationID, _ stamp: Stamp, by owner: Int, isApart: Bool) {
         guard let operation = operations.removeValue(forKey: id) else { return }
+        if operation.use != nil { return counted(operation, isApart: isApart) }
         trace?("\(now / 1_000_000) key \(operation.key) is written at \(stamp.clock)")
         noteInJournal(operation, stamp, at: owner)
         isBeingWritten[operation.key] = false
@@ -198,34 +214,49 @@ extension SimulatedReplicas {
 
     // MARK: Owners
 
-    func isOwner(_ index: Int, _ key: Int) -> Bool {
-        // Groups that do not know each other both own all keys. That is allowed.
-        !isApart(index) && peers[index].placement.owner(of: slot(key)) == peers[index].id
+    func isOwner(_ index: Int, _ key: Int) -> Bool { peers[index].placement.owner(of: slot(key)) == peers[index].id }
+
+    func access(_ index: Int, _ key: Int) -> SlotAccess {
+        let isFaulty = scenario.mutant == .servesDuringTakeover && isOwner(index, key)
+        return SlotAccess(isFaulty ? .owner : peers[index].availability[slot(key).index], holdsLease: holdsLease(index))
     }
 
-    func isServing(_ index: Int, _ key: Int) -> Bool {
-        isOwner(index, key) && peers[index].availability[slot(key).index] == .owner && holdsLease(index)
+    func isServing(_ index: Int, _ key: Int) -> Bool { access(index, key).isServing }
+
+    mutating func admitRequest(_ index: Int, _ key: Int, from caller: Int? = nil) -> Bool {
+        // A peer learns of the cluster when it accepts a member's connection, so the cluster's requests never reach a separate group.
+        if isApart(index), caller != index { return false }
+        let admission = access(index, key).admit(isOwner: isOwner(index, key))
+        if admission == .demanded { step(index, .demand(SlotSet([slot(key)]))) }
+        return admission == .admitted
     }
 
-    /// Whether a peer serves the key. If it is still taking the slot over, it fetches that slot next.
-    mutating func admitRequest(_ index: Int, _ key: Int) -> Bool {
-        if isServing(index, key) { return true }
-        if isOwner(index, key) { step(index, .demand(SlotSet([slot(key)]))) }
-        return false
+    /// Reads a key for a caller, which counts as a use of its entry.
+    func read(_ index: Int, _ key: Int) -> Int? {
+        let row = held(index, key, countsAsUse: true)?.row
+        if row != nil { peers[index].recentReads.record(id(key)) }
+        return row
     }
 
     func holders(of key: Int, by placement: Placement) -> [PeerID] {
-        placement.peers(of: slot(key), copies: scenario.copies[key % scenario.copies.count])
+        placement.peers(of: slot(key), copies: scenario.copies[cache(of: key)])
     }
 
     /// - Parameter orExpired: also what is over its time to live, if it is held on.
-    func held(_ index: Int, _ key: Int, orExpired: Bool = false) -> (stamp: Stamp, row: Int?)? {
+    func held(_ index: Int, _ key: Int, orExpired: Bool = false, countsAsUse: Bool = false) -> (stamp: Stamp, row: Int?)? {
+        let store = peers[index].store, id = id(key)
+        let now = orExpired || ttl(of: key) == nil ? tick(index) : tick(index).later(by: Self.afterlife)
         var found: (Stamp, Int?)?
-        let bytes = Array("\(key)".utf8), now = orExpired || !scenario.expires ? tick(index) : tick(index).later(by: Self.afterlife)
-        bytes.withUnsafeBytes { bytes in
-            if let info = peers[index].store.held(id(key), bytes.bytes), info.isTombstone { found = (info.stamp, nil) }
-            _ = peers[index].store.visit(id(key), bytes.bytes, now: now) { info, value in
-                found = (info.stamp, value.withUnsafeBytes { Self.row($0) })
+        Array("\(key)".utf8).withUnsafeBytes { bytes in
+            guard let info = store.held(id, bytes.bytes) else { return }
+            if info.isTombstone { return found = (info.stamp, nil) }
+            if countsAsUse {
+                store.visit(id, bytes.bytes, now: now) { info, value in found = (info.stamp, value.withUnsafeBytes { Self.row($0) }) }
+            } else if info.expiry.map({ !now.isAtOrAfter($0) }) ?? true {
+                // A check must not save an entry from eviction.
+                _ = store.readBucket(id.bucket, now: tick(index), withExpired: true, valueBytesMax: { .max }) { _, other, info, content in
+                    if let content, other.elementsEqual(bytes) { found = (info.stamp, Self.row(info.split(content).value)) }
+                }
             }
         }
         return found
@@ -238,7 +269,7 @@ extension SimulatedReplicas {
 
     @discardableResult
     mutating func apply(_ index: Int, _ key: Int, _ stamp: Stamp, _ row: Int?) -> WriteResult {
-        let bytes = Array("\(key)".utf8), value = row.map { Array("\($0)".utf8) } ?? []
+        let bytes = Array("\(key)".utf8), value = value(row, of: key)
         let (store, now) = (peers[index].store, tick(index))
         trace?("\(self.now / 1_000_000) peer \(index) takes \(row.map { "\($0)" } ?? "nothing") of key \(key) at \(stamp.clock)")
         return bytes.withUnsafeBytes { bytes in
@@ -246,7 +277,9 @@ extension SimulatedReplicas {
                 row == nil
                     ? store.applyTombstone(id(key), bytes.bytes, stamp: stamp, keep: Tick(now.value &+ 9_375), now: now)
                     : tags(of: key).bytes.withUnsafeBytes { tags in
-                        store.apply(id(key), bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: .explicit, now: now)
+                        store.apply(
+                            id(key), bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl(of: key), kind: .explicit, now: now
+                        )
                     }
             }
         }
@@ -254,12 +287,12 @@ extension SimulatedReplicas {
 
     /// Stores a write as its owner: under a new stamp above all that is known of the key.
     mutating func put(_ index: Int, _ key: Int, _ row: Int?, _ write: inout OwnerWrite) -> (WriteResult, Stamp) {
-        let bytes = Array("\(key)".utf8), value = row.map { Array("\($0)".utf8) } ?? []
+        let bytes = Array("\(key)".utf8), value = value(row, of: key)
         let (store, now, id, isServing) = (peers[index].store, tick(index), id(key), isServing(index, key))
         func stamp(above known: Stamp) -> Stamp? { write.stamp(above: known, mint: { mint(index, above: $0) }, isServing: { isServing }) }
         let (result, minted) = bytes.withUnsafeBytes { bytes in
             value.withUnsafeBytes { value in
-                let tags = tags(of: key), ttl = key < scenario.keys ? ttl : nil
+                let tags = tags(of: key), ttl = ttl(of: key)
                 return row == nil
                     ? store.remove(id, bytes.bytes, keep: Tick(now.value &+ 9_375), now: now) { stamp(above: $0) }
                     : tags.bytes.withUnsafeBytes { tags in
@@ -276,23 +309,26 @@ extension SimulatedReplicas {
         Array("\(key)".utf8).withUnsafeBytes { peers[index].store.guardStamp(id(key), $0.bytes) }
     }
 
-    private mutating func write(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ row: Int?) {
+    private mutating func write(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ row: Int?, seen: Stamp?) {
+        let ackedBy = key >= scenario.keys && scenario.sessions > 0 ? 2 : scenario.ackedBy
         // Callers are asked over the network, also those of the owner's process.
-        var write = OwnerWrite(ackedBy: scenario.ackedBy, isCallerHere: false)
-        guard admitRequest(index, key) else { return send(index, caller, .notOwner(operation)) }
+        var write = OwnerWrite(ackedBy: ackedBy, isCallerHere: false, seen: seen)
+        guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(operation)) }
         let side = peers[index].safety.progress.began()
         defer { peers[index].safety.progress.ended(side) }
         let (result, stamp) = put(index, key, row, &write)
         let others = holders(of: key, by: peers[index].placement).filter { $0 != peers[index].id }
-        guard case .copy(let count, _) = write.next(after: result, others: others.count) else {
-            return send(index, caller, .notOwner(operation))
+        let step = write.next(after: result, others: others.count)
+        guard case .copy(let count, _) = step else {
+            return send(index, caller, step == .overtaken ? .overtaken(operation) : .notOwner(operation))
         }
         peers[index].safety.progress.sends(side, slot: slot(key), to: others)
         guard count > 0 else {
             copy(index, key, stamp, row)
-            return send(index, caller, .written(operation, stamp))
+            return send(index, caller, .written(operation, stamp, isApart: hasFoundedOwnGroup(index)))
         }
-        unconfirmed[operation] = Unconfirmed(caller: caller, stamp: stamp, left: count, others: others.count)
+        unconfirmed[operation] = Unconfirmed(
+            caller: caller, stamp: stamp, leaseGeneration: peers[index].lease.generation, left: count, others: others.count)
         for other in others.compactMap({ id in peers.firstIndex { $0.id == id } }) {
             send(index, other, .copy(operation, key: key, stamp, row: row))
         }
@@ -306,7 +342,7 @@ extension SimulatedReplicas {
 
     private mutating func get(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int) {
         guard admitRequest(index, key) else { return send(index, caller, .notOwner(operation)) }
-        guard let row = held(index, key)?.row else { return load(index, operation, key) }
+        guard let row = read(index, key) else { return load(index, operation, key) }
         send(index, caller, .got(operation, row: row, isHit: true))
     }
 }

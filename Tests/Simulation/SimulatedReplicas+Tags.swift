@@ -2,7 +2,7 @@ import PeerCacheCore
 internal import PeerCacheTestTools
 
 /// Removing by tag: first the data source changes every key of a tag, then the tag is removed on all members, in two rounds. No read that begins
-/// after that may return an older version. A short form of the library's `removeAll(tagged:)`.
+/// after that may return an older version. ``RemovalRounds`` decides when the removal is complete.
 extension SimulatedReplicas {
     /// A removal under way.
     struct TagRemovalCall {
@@ -10,18 +10,17 @@ extension SimulatedReplicas {
         let caller: Int
         /// Of the changed keys.
         let versions: [Int: Int]
-        var stamp: Stamp?
-        /// Members that have not confirmed, under the caller's placement of that moment.
-        var waiting: Set<Int> = []  // asked for membership, never iterated
-        var isRefused = false
+        /// `nil` while the clocks are being read.
+        var rounds: RemovalRounds?
         /// Some member's clock has not been heard.
         var lacksClock = false
-        var digest: UInt64 = 0
         var tries = 0
     }
 
+    private static func tag(_ number: Int) -> HashedTag { HashedTag(rawValue: 1 << 32 | UInt64(number)) }
+
     func tags(of key: Int) -> ValueTags {
-        scenario.tags == 0 || key >= scenario.keys ? .empty : ValueTags(hashes: [UInt32(key % scenario.tags), 1_000 + UInt32(key)])
+        scenario.tags == 0 || key >= scenario.keys ? .empty : ValueTags([Self.tag(key % scenario.tags), Self.tag(1_000 + key)])
     }
 
     /// False: a key of the tag is being written.
@@ -46,37 +45,44 @@ extension SimulatedReplicas {
         peers[caller].placement.members.compactMap { member in peers.firstIndex { $0.id == member.id } }.filter { $0 != caller }
     }
 
-    /// Round 1: every answer brings its sender's clock. If one is lost, round 2 brings it, and is repeated with a higher stamp.
+    /// Every answer brings its sender's clock.
     private mutating func askClocks(_ id: OperationID) {
         guard let call = removals[id] else { return }
         for member in members(of: call.caller) { send(call.caller, member, .askClock(id)) }
-        queue.push(.removeTag(id), at: now + 8_000_000)
+        queue.push(.beginRemovalRound(id), at: now + 8_000_000)
     }
 
-    /// Round 2, again until all members of one placement have confirmed.
-    mutating func removeTag(_ id: OperationID) {
+    mutating func beginRemovalRound(_ id: OperationID) {
         guard var call = removals[id] else { return }
         guard peers[call.caller].isAlive else { return end(id, isDone: false) }
-        if !call.waiting.isEmpty || call.isRefused || call.stamp == nil || call.digest != peers[call.caller].placement.digest {
-            call.tries += 1
-            if call.tries > 400 { return problem = "a tag was not removed in time" }
-            let stamp = call.stamp ?? mint(call.caller, above: .zero), members = members(of: call.caller)
-            (call.stamp, call.isRefused, call.digest) = (stamp, false, peers[call.caller].placement.digest)
-            call.waiting = Set(members)
-            removals[id] = call
-            peers[call.caller].store.removeTag(UInt32(call.tag), through: stamp.clock)
-            for member in members { send(call.caller, member, .removeTag(id, tag: call.tag, stamp, digest: call.digest)) }
-            return queue.push(.removeTag(id), at: now + 10_000_000)
+        var rounds = call.rounds ?? RemovalRounds(stamp: mint(call.caller, above: .zero), hasAllClocks: !call.lacksClock)
+        let members = members(of: call.caller), digest = peers[call.caller].placement.digest
+        if rounds.begin(members: members.map { peers[$0].id }, placement: digest) { removeHere(call.caller, call.tag, rounds.stamp) }
+        for member in members where rounds.isWaiting(for: peers[member].id) {
+            send(call.caller, member, .removeTag(id, tag: call.tag, rounds.stamp, digest: digest))
         }
-        guard call.lacksClock else { return end(id, isDone: true) }
-        // Now all have answered.
-        (call.stamp, call.lacksClock) = (nil, false)
+        (call.rounds, call.tries) = (rounds, call.tries + 1)
         removals[id] = call
-        removeTag(id)
+        if call.tries > 400 { problem = "a tag was not removed in time" }
+        queue.push(.endRemovalRound(id), at: now + 10_000_000)
+    }
+
+    mutating func endRemovalRound(_ id: OperationID) {
+        guard let call = removals[id], var rounds = call.rounds else { return }
+        let step = rounds.end(placement: peers[call.caller].placement.digest) { mint(call.caller, above: .zero) }
+        removals[id]?.rounds = rounds
+        if step == .done { end(id, isDone: true) } else { beginRemovalRound(id) }
     }
 
     mutating func tagRemoved(_ id: OperationID, by member: Int, isConfirmed: Bool) {
-        if isConfirmed { removals[id]?.waiting.remove(member) } else { removals[id]?.isRefused = true }
+        let member = peers[member].id
+        if isConfirmed { removals[id]?.rounds?.acknowledge(by: member) }
+    }
+
+    private func removeHere(_ index: Int, _ tag: Int, _ stamp: Stamp) {
+        for cache in scenario.copies.indices {
+            peers[index].store.removeTags([TagRemovalRecord(tag: Self.tag(tag), clock: stamp.clock)], in: CacheIndex(UInt16(cache)))
+        }
     }
 
     private mutating func end(_ id: OperationID, isDone: Bool) {
@@ -90,7 +96,7 @@ extension SimulatedReplicas {
 
     /// As a member.
     mutating func removeTag(_ index: Int, _ caller: Int, _ id: OperationID, _ tag: Int, _ stamp: Stamp, _ digest: UInt64) {
-        peers[index].store.removeTag(UInt32(tag), through: stamp.clock)
+        removeHere(index, tag, stamp)
         send(index, caller, .tagRemoved(id, isConfirmed: peers[index].placement.digest == digest))
     }
 }

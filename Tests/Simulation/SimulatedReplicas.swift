@@ -1,9 +1,11 @@
-import PeerCacheCore
+package import PeerCacheCore
 internal import PeerCacheTestTools
 
-/// Peers with real stores, replica machines and the wire codec on virtual time, and fast caches: joins, leaves and crashes while keys are
-/// written and read. What callers and owners do is a short form of what the library's shell does; what owners decide, and what is
-/// kept, fetched, merged and repaired, is the library's own code. A pure function of the scenario and its seed.
+/// Simulates a cluster with primary-backup caches on virtual time. A history is a pure function of its scenario.
+///
+/// Every decision is made by the library's code: `ByteStore`, `ReplicaMachine`, `SlotExchange`, `OwnershipLease`, `SlotAccess`,
+/// `OwnerWrite`, `CallerOperation`, `RemovalRounds`, `RecentReads` and the caller's journal. The simulator takes the place of the sockets,
+/// the timers and the failure detector.
 package struct SimulatedReplicas {
     package struct Scenario: Sendable {
         package var seed: UInt64
@@ -48,6 +50,15 @@ package struct SimulatedReplicas {
         /// Holders that have a write before it is confirmed, the owner among them. Above 1, a crash takes nothing that was confirmed: what its owner
         /// had sent may reach some holders and not others, and one of them may stand still meanwhile.
         package var ackedBy = 1
+        /// The number of sessions. If there are any, they and the counters are in the last cache, which has no data source and is
+        /// acknowledged by two peers, and the faults come one at a time (`SimulatedReplicas+Sessions.swift`).
+        package var sessions = 0
+        /// The size of the other caches' values.
+        package var valueBytes = 0
+        /// Whether the stores may treat the other caches' values as reloadable.
+        package var hasLoaders = true
+        package var policy = PolicyKind.lru
+        package var mutant: Mutant?
 
         package init(seed: UInt64) { self.seed = seed }
 
@@ -103,15 +114,31 @@ package struct SimulatedReplicas {
             (peers, ackedBy, crashes, operations, operationsEvery, changesEvery) = (5, 2, true, 2_400, 500..<8_000, 1_000..<1_500)
         }
 
+        /// Sessions and counters during deploys, crashes, pauses and partitions, and while peers start alone.
+        package init(sessions seed: UInt64) {
+            self.init(seed: seed)
+            (peers, copies, counters, sessions) = (4 + Int(seed % 2), [1 + Int(seed % 3), 3], 4, 16)
+            (operations, operationsEvery, changesEvery, expires) = (1_600, 1_000..<20_000, 200..<900, seed % 4 == 1)
+        }
+
+        /// The same with another cache that keeps the stores full.
+        package init(full seed: UInt64) {
+            self.init(sessions: seed)
+            (peers, copies, keys, valueBytes, expires) = (5, [2, 3], 3_000, 4_000, false)
+            (operations, operationsEvery, changesEvery) = (6_000, 500..<4_000, 1_500..<3_000)
+            (hasLoaders, policy) = (seed % 2 == 0, seed % 4 < 2 ? .lru : .tinyLFU)
+        }
+
         /// Whether what was confirmed is looked for. Crashes take with them what only one peer had; other windows lose nothing. Without surges
         /// more messages may be lost, and a copy that is told so while its owner still gathers drops what it has.
         var keepsAll: Bool {
-            !splits && silentLosses == 0 && tags == 0 && !expires && (surges || pauses || !isStale && (isGated || losses == 0))
+            sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
+                && (surges || pauses || !isStale && (isGated || losses == 0))
         }
         /// Whether a read may return what was written before what was confirmed: the windows of the contract (§2).
-        var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits }
+        var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
         /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
-        var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 }
+        var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 || sessions > 0 }
     }
 
     package struct Figures: Sendable {
@@ -144,6 +171,10 @@ package struct SimulatedReplicas {
         package var checks = 0
         /// Writes of crashed owners that callers told the next ones of.
         package var replays = 0
+        package var sessionReads = 0
+        /// Updates and logouts in a group that had not met the cluster.
+        package var writesApart = 0
+        package var evictions = 0
 
         package init() {}
     }
@@ -153,6 +184,9 @@ package struct SimulatedReplicas {
         var machine: ReplicaMachine
         var store: ByteStore
         var lease: OwnershipLease
+        let recentReads = RecentReads()
+        /// The peer has not finished looking for its cluster.
+        var isSearching = false
         var nextRenewal: Int64 = 0
         /// The members that this peer has ever had in its table.
         var known: Set<Int> = []
@@ -180,9 +214,10 @@ package struct SimulatedReplicas {
         case operate
         case change
         case start(Int), meet([Int]), leave(Int)
+        case declareDead(Int), rejoin(Int)
         case returned(Int)
         case loaded(Int, OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64, owner: Int)
-        case removeTag(OperationID)
+        case beginRemovalRound(OperationID), endRemovalRound(OperationID)
         case begin(OperationID), look(OperationID)
         case crash(Int)
         case follow(Int)
@@ -194,12 +229,14 @@ package struct SimulatedReplicas {
     enum Message {
         case question(ReplicaMachine.CallID, [UInt8], Question)
         case answer(ReplicaMachine.CallID, Response, Question)
+        case reads(RecentReads.Notice)
         case renew(sentAt: Int64), renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
-        case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?)
-        case got(OperationID, row: Int?, isHit: Bool), written(OperationID, Stamp), notOwner(OperationID)
-        case look(OperationID, key: Int), looked(OperationID, row: Int?, Stamp)
-        case count(OperationID, key: Int, row: Int, seen: Stamp), counted(OperationID, OwnerWrite.Step)
+        case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?, seen: Stamp?)
+        case got(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), overtaken(OperationID)
+        /// `isApart` tells that the owner belonged to a group that had not met the cluster.
+        case written(OperationID, Stamp, isApart: Bool)
+        case look(OperationID, key: Int), looked(OperationID, row: Int?, Stamp, isApart: Bool)
         case yourTurn(OperationID, key: Int, lease: Stamp, digest: UInt64)
         case fill(OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64)
         case askClock(OperationID), removeTag(OperationID, tag: Int, Stamp, digest: UInt64), tagRemoved(OperationID, isConfirmed: Bool)
@@ -212,7 +249,11 @@ package struct SimulatedReplicas {
 
     typealias Question = ReplicaMachine.Question
 
-    enum Response { case bytes([UInt8]), disagrees, notHeld }
+    enum Response {
+        case bytes([UInt8]), disagrees, notHeld
+        /// In the library, the tag removals precede the report on the same connection.
+        case report([UInt8], tagRemovals: [CacheIndex: [TagRemovalRecord]])
+    }
 
     struct Table {
         var placed: [Int]
@@ -229,6 +270,11 @@ package struct SimulatedReplicas {
         var row: Int?
         /// The newest version that had been written for sure when it began.
         var floor: Int
+        /// For a key without a data source.
+        var use: SessionUse?
+        /// An update has sent its write.
+        var isWriting = false
+        var beganAt: Int64 = 0
         var way = CallerOperation(.read(loads: true), timeout: 0, now: 0)
         /// The digest of the placement that the caller asked by, and what it waits for.
         var asked: UInt64 = 0
@@ -279,8 +325,8 @@ package struct SimulatedReplicas {
     /// When that was.
     var confirmedAt: [Int64]
     var isBeingWritten: [Bool]
-    /// Increments of each counter: those that were confirmed, and those of which nobody knows.
-    var counts: [(sure: Int, unsure: Int)]
+    /// The counters, followed by the sessions.
+    var counts: [Count]
 
     package init(_ scenario: Scenario) throws {
         self.scenario = scenario
@@ -293,7 +339,7 @@ package struct SimulatedReplicas {
         heldWithout = newest
         confirmedAt = Array(repeating: 0, count: scenario.keys)
         isBeingWritten = Array(repeating: false, count: scenario.keys)
-        counts = Array(repeating: (0, 0), count: scenario.counters)
+        counts = Array(repeating: Count(), count: scenario.counters + scenario.sessions)
         guard let secret = HashSecret((0..<HashSecret.byteCount).map { UInt8(truncatingIfNeeded: $0 &* 37) }) else {
             throw StoreError.noMemory(bytes: 0)
         }
@@ -317,6 +363,7 @@ package struct SimulatedReplicas {
                 restUntil = now + 20_000_000_000
             }
         }
+        figures.evictions = peers.reduce(0) { $0 + $1.store.evictions(of: CacheIndex(0)) }
         if problem == nil { checkEnd() }
     }
 }

@@ -16,6 +16,30 @@ import WireSamples
         #expect(simulation.figures.counted > 200)
     }
 
+    /// Seed 2 once showed a minority that regained its lease before it had learned that the others were alive.
+    @Test(arguments: Seeds.chosen([2])) func sessionsAndCountersSurviveEveryKindOfFault(seed: UInt64) throws {
+        var simulation = try SimulatedReplicas(.init(sessions: seed))
+        try simulation.run()
+        #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
+        #expect(simulation.figures.counted > 50 && simulation.figures.sessionReads > 50)
+    }
+
+    @Test(arguments: Seeds.chosen(1...2)) func sessionsSurviveInFullStores(seed: UInt64) throws {
+        var simulation = try SimulatedReplicas(.init(full: seed))
+        try simulation.run()
+        #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
+        #expect(simulation.figures.evictions > 500)
+    }
+
+    @Test(arguments: SimulatedReplicas.Mutant.allCases) func violationOfEachRuleIsFound(mutant: SimulatedReplicas.Mutant) throws {
+        let isFound = try (1...20 as ClosedRange<UInt64>).contains { seed in
+            var simulation = try SimulatedReplicas(mutant.scenario(seed: seed))
+            try simulation.run()
+            return simulation.problem != nil
+        }
+        #expect(isFound)
+    }
+
     /// A peer stands still, is replaced and comes back: nothing is lost that the others have.
     @Test(arguments: Seeds.chosen(1...3)) func peersThatStandStill(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(pausing: seed))

@@ -1,0 +1,29 @@
+extension SimulatedReplicas {
+    /// A deliberate violation of one of the six rules (`Protocol.md, "The six rules"`). Each one changes what the simulator passes to the
+    /// library's code, and some history must then fail its checks.
+    package enum Mutant: String, CaseIterable, Sendable {
+        /// Rule 1: a new owner serves a slot while it is still taking it over.
+        case servesDuringTakeover
+        /// Rule 2: an owner does not notice that its lease has lapsed.
+        case ignoresLease
+        /// Rule 3: a peer that has lost the majority continues at once.
+        case minorityContinues
+        /// Rule 3: a starting peer serves while it is still searching for its cluster.
+        case servesWhileSearching
+        /// Rule 4: the later write wins when two groups merge, even if it was derived from a false miss.
+        case laterWriteWinsMerge
+        /// Rule 5: reloadable values are not evicted first.
+        case evictsWithoutPreference
+        /// Rule 5: replicas do not count the owner's reads.
+        case replicasIgnoreReads
+        /// Rule 6: a placement change gives a call a new deadline.
+        case restartsDeadline
+
+        /// Returns a scenario in which the violation can do harm.
+        package func scenario(seed: UInt64) -> Scenario {
+            var scenario = self == .evictsWithoutPreference || self == .replicasIgnoreReads ? Scenario(full: seed) : .init(sessions: seed)
+            (scenario.mutant, scenario.hasLoaders) = (self, self != .replicasIgnoreReads)
+            return scenario
+        }
+    }
+}

@@ -1,0 +1,73 @@
+import PeerCacheCore
+internal import PeerCacheTestTools
+
+/// Faults that must lose no session and no increment. They come one at a time, each after the cluster has settled.
+extension SimulatedReplicas {
+    private enum Fault: CaseIterable { case join, startAlone, leave, crash, pause, partition }
+
+    mutating func injectSessionFault(_ table: Table) throws {
+        guard table.present.count == table.placed.count, let victim = table.placed.randomElement(using: &random) else { return }
+        // A full store without loaders evicts by recency alone, and a joining peer may receive more than fits between two reads.
+        let faults: [Fault] = scenario.hasLoaders ? Fault.allCases : [.leave, .crash]
+        let duration = Int64.random(in: 1_200_000_000..<3_500_000_000, using: &random)
+        checkSessionCopies()
+        switch faults.randomElement(using: &random) {
+        case .join where table.placed.count < 6: try join(table)
+        case .startAlone where table.placed.count < 6:
+            try addPeer()
+            let newcomer = peers.count - 1
+            peers[newcomer].isSearching = Bool.random(using: &random)
+            (moving, figures.joins, figures.apart) = (moving + 1, figures.joins + 1, figures.apart + 1)
+            publish(placed: [newcomer], present: [newcomer], isApart: true)
+            queue.push(.meet([newcomer]), at: now + duration)
+        case .leave where table.placed.count > 3:
+            moving += 1
+            leave(victim)
+        case .crash where table.placed.count > 3: crash(victim, table)
+        case .pause:
+            figures.pauses += 1
+            stall = Stall(peer: victim, end: now + duration)
+            lose(victim, for: duration)
+        case .partition:
+            figures.splits += 1
+            side[victim] = 1
+            lose(victim, for: duration)
+        default: break
+        }
+    }
+
+    private mutating func lose(_ victim: Int, for duration: Int64) {
+        trace?("\(now / 1_000_000) peer \(victim) is \(side[victim] == 0 ? "paused" : "cut off")")
+        moving += 1
+        queue.push(.declareDead(victim), at: now + Self.failureDetection)
+        // A paused peer runs for a moment before it hears that it was declared dead.
+        queue.push(.rejoin(victim), at: now + duration + 150_000_000)
+    }
+
+    mutating func declareDead(_ victim: Int) {
+        guard let others = table?.placed.filter({ $0 != victim }) else { return }
+        if side[victim] != 0 { publish(placed: [victim], present: [victim]) }
+        publish(placed: others, present: others)
+    }
+
+    mutating func rejoin(_ victim: Int) {
+        guard let members = table.map({ $0.placed + [victim] }) else { return }
+        (side[victim], stall, moving) = (0, nil, moving - 1)
+        step(victim, .returned)
+        publish(placed: members, present: members)
+    }
+
+    /// In a settled cluster, every holder has every session that is protected from eviction, and none that has been logged out.
+    mutating func checkSessionCopies() {
+        guard let table, scenario.sessions > 0, problem == nil else { return }
+        for (number, count) in counts.enumerated().suffix(scenario.sessions) where count.sure > 0 {
+            let key = scenario.keys + number
+            guard count.logout != .unknown, now - count.changedAt > 100_000_000 else { continue }
+            for holder in holders(of: key, by: table.placement).compactMap(index(of:))
+            where (held(holder, key)?.row == nil) != (count.logout == .acknowledged) {
+                let text = count.logout == nil ? "is missing" : "is back after its logout"
+                problem = "session \(key) \(text) at peer \(holder), at \(now / 1_000_000) ms"
+            }
+        }
+    }
+}
