@@ -6,6 +6,19 @@ from typing import NamedTuple
 
 from history import Call, History, Outcome
 
+# The operations that a run must exercise, each with the prefix of its keys.
+WORKLOAD = (
+    ("get", "session"),
+    ("set", "session"),
+    ("remove", "session"),
+    ("get", "counter"),
+    ("increment", "counter"),
+    ("get", "row"),
+    ("invalidate", "row"),
+)
+# A fault affects one member in five, so most calls succeed. The limit is much lower to allow for timeouts on a busy machine.
+MIN_SUCCESS_RATE = 0.25
+
 
 class Violation(NamedTuple):
     kind: str
@@ -111,12 +124,17 @@ def check_processes(history: History) -> Iterator[Violation]:
 
 
 def check_progress(history: History) -> Iterator[Violation]:
-    """Every kind of write succeeded after the first fault began. Otherwise a cluster that rejects all writes would pass."""
-    first_fault = min((fault.start for fault in history.faults), default=0)
-    succeeded = {call.operation for call in history.calls if call.outcome == Outcome.OK and call.start >= first_fault}
-    for operation in ("set", "remove", "increment", "invalidate"):
-        if operation not in succeeded:
-            yield Violation("no progress", [f"no {operation} was acknowledged"])
+    """A fault was injected, and enough calls of every kind succeeded after it began. Otherwise a cluster that rejects all calls would pass."""
+    if not history.faults:
+        yield Violation("no fault ran", ["the run ended before the first fault"])
+        return
+    first_fault = min(fault.start for fault in history.faults)
+    calls = [call for call in history.calls if call.start >= first_fault and call.audit is None]
+    for operation, prefix in WORKLOAD:
+        attempts = [call for call in calls if call.operation == operation and call.key.startswith(prefix)]
+        successes = len(acknowledged(attempts, operation))
+        if successes == 0 or successes < MIN_SUCCESS_RATE * len(attempts):
+            yield Violation("no progress", [f"{operation} {prefix}: {successes} of {len(attempts)} calls succeeded"])
 
 
 def check(history: History) -> list[Violation]:

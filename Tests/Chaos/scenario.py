@@ -19,7 +19,7 @@ class Scenario:
         self._workload = Workload(cluster, Random(f"workload {seed}"), rate)
 
     async def run(self, kinds: list[str], seconds: float) -> None:
-        """Starts new rounds for `seconds`. No member is left running afterwards."""
+        """Injects every kind of fault once, and starts further rounds until `seconds` have passed. No member is left running afterwards."""
         try:
             for _ in range(SIZE):
                 await self._cluster.start_member()
@@ -30,7 +30,7 @@ class Scenario:
             for number, kind in enumerate(self._shuffled_forever(kinds)):
                 await self._inject(kind)
                 await self._workload.audit(number)
-                if self._history.now() > deadline:
+                if number + 1 >= len(kinds) and self._history.now() > deadline:
                     await self._audit_replicas(number)
                     break
         except ClusterHung as error:

@@ -142,9 +142,22 @@ class ProcessTests(CheckerTestCase):
 class ProgressTests(CheckerTestCase):
     checker = checkers.check_progress
 
-    def test_requires_every_kind_of_write_after_the_first_fault(self) -> None:
-        others = call(12, "set session", 1), call(14, "remove session"), call(12, "invalidate row", 1)
+    def others(self) -> list[Call]:
+        """Returns one successful call of every kind except `increment`."""
+        return [call(12, f"{operation} {key}", 1) for operation, key in checkers.WORKLOAD if operation != "increment"]
+
+    def test_requires_every_kind_of_call_after_the_first_fault(self) -> None:
         faults = [fault("kill", allows_stale_reads=True)]
-        self.expect([], *others, call(12, "increment counter", 1), faults=faults)
-        self.expect(["no progress"], *others, call(0, "increment counter", 1), faults=faults)
-        self.expect(["no progress"], *others, call(12, "increment counter", outcome=Outcome.REJECTED), faults=faults)
+        self.expect([], *self.others(), call(12, "increment counter", 1), faults=faults)
+        self.expect(["no progress"], *self.others(), call(0, "increment counter", 1), faults=faults)
+        self.expect(["no progress"], *self.others(), call(12, "increment counter", outcome=Outcome.REJECTED), faults=faults)
+
+    def test_finds_that_hardly_any_call_succeeds(self) -> None:
+        calls, faults = [*self.others(), call(12, "increment counter", 1)], [fault("kill", allows_stale_reads=True)]
+        rejected = call(12, "get session", outcome=Outcome.REJECTED)
+        self.expect([], *calls, *[rejected] * 3, faults=faults)
+        self.expect(["no progress"], *calls, *[rejected] * 4, faults=faults)
+        self.expect(["no progress"], *calls, *[rejected] * 4, *[call(22, "get session", 1, audit=0)] * 10, faults=faults)
+
+    def test_requires_a_fault(self) -> None:
+        self.expect(["no fault ran"], *self.others(), call(12, "increment counter", 1))
