@@ -59,6 +59,17 @@ public struct ShopQueries: Codable, Sendable {
     }
 }
 
+/// The response to `GET /views/:id` and `POST /views/:id`.
+public struct ShopViews: Codable, Sendable {
+    /// How often the product has been viewed.
+    public var count: Int
+
+    /// Creates a response with the given count.
+    public init(count: Int) {
+        self.count = count
+    }
+}
+
 /// What `GET /cache/:id` answers: where a product lives in the cluster, and since when.
 public struct ShopExplanation: Codable, Sendable {
     /// Address of the peer that answers for the product.

@@ -3,7 +3,7 @@ import Foundation
 /// The whole run: start, traffic, table, and one check after the other.
 struct Performance: Sendable {
     static let checks: [any Check] = [
-        CheckSingleFlight(), CheckUpdate(), CheckTwoWriters(), CheckKill(), CheckJoin(), CheckStop(), CheckOutage(),
+        CheckSingleFlight(), CheckUpdate(), CheckTwoWriters(), CheckKill(), CheckJoin(), CheckStop(), CheckOutage(), CheckPause(),
     ]
 
     private let screen: Screen

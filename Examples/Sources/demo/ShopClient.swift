@@ -55,6 +55,19 @@ final class ShopClient {
         }
     }
 
+    /// Increments the product's view counter and returns the new count. The timeout is long enough to outlast a pause of the shop.
+    func addView(_ id: Int) async throws -> Int {
+        try await answer(.POST, "/views/\(id)", timeout: .seconds(40), as: ShopViews.self).count
+    }
+
+    func views(_ id: Int) async throws -> Int {
+        try await answer(.GET, "/views/\(id)", as: ShopViews.self).count
+    }
+
+    func viewsExplanation(_ id: Int) async throws -> ShopExplanation {
+        try await answer(.GET, "/views/\(id)/cache", as: ShopExplanation.self)
+    }
+
     /// How often this shop read each of these products from the database.
     func queries(_ ids: ClosedRange<Int>) async throws -> [Int: Int] {
         try await answer(.GET, "/stats/queries?first=\(ids.lowerBound)&last=\(ids.upperBound)", as: ShopQueries.self).byProduct

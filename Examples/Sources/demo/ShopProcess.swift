@@ -146,6 +146,16 @@ final class ShopProcess: Sendable {
         signal(SIGTERM) { $0.isStopping = true }
     }
 
+    /// Sends SIGSTOP. The process keeps its connections open and answers nothing until `resume` is called.
+    func pause() {
+        signal(SIGSTOP) { _ in }
+    }
+
+    /// Sends SIGCONT.
+    func resume() {
+        signal(SIGCONT) { _ in }
+    }
+
     private func signal(_ number: Int32, _ change: (inout State) -> Void) {
         state.withLock { state in
             change(&state)

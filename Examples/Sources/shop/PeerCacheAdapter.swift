@@ -32,8 +32,8 @@ extension CachePeer {
     }
 }
 
-extension Cache<Int, Product> {
-    /// Where a product lives, as `GET /cache/:id` shows it.
+extension Cache where Key == Int {
+    /// Where a product or its view counter lives, as `GET /cache/:id` shows it.
     func explanation(of id: Int, members: [PeerSnapshot.Member]) async throws -> ShopExplanation {
         let found = try await explain(id)
         let addresses = Dictionary(members.map { ($0.id, $0.address) }, uniquingKeysWith: { first, _ in first })

@@ -36,7 +36,10 @@ struct ShopCommand: AsyncParsableCommand {
         let cache = peer.cache(ShopRoutes.cacheName, key: Int.self, value: Product.self, options: options) { id in
             try await store.product(id)
         }
-        let routes = ShopRoutes(store: store, peer: peer, products: cache)
+        // View counters exist only in the cache. With these options, it takes two crashes to lose an acknowledged increment.
+        let durable = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        let views = peer.cache("views", key: Int.self, value: Int.self, options: durable)
+        let routes = ShopRoutes(store: store, peer: peer, products: cache, views: views)
         let server = Application(
             router: routes.router(),
             configuration: .init(address: .hostname(settings.host, port: settings.port), serverName: "shop"),

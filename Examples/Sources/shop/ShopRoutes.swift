@@ -6,6 +6,7 @@ extension Product: ResponseEncodable {}
 extension ShopStatistics: ResponseEncodable {}
 extension ShopQueries: ResponseEncodable {}
 extension ShopExplanation: ResponseEncodable {}
+extension ShopViews: ResponseEncodable {}
 
 /// The HTTP face of one instance. Reads go through the cache. Writes go to the database; when that has committed them, the cached product is
 /// removed, and the next read loads the new one.
@@ -16,6 +17,7 @@ struct ShopRoutes: Sendable {
     let store: ProductStore
     let peer: CachePeer
     let products: Cache<Int, Product>
+    let views: Cache<Int, Int>
 
     func router() -> Router<ShopContext> {
         let router = Router(context: ShopContext.self)
@@ -26,6 +28,11 @@ struct ShopRoutes: Sendable {
         router.delete("/products/:id") { _, context in try await delete(context) }
         router.get("/cache/:id") { _, context in try await explain(context) }
         router.post("/cache/:id/expire") { _, context in try await expire(context) }
+        router.get("/views/:id") { _, context in ShopViews(count: try await views.get(productID(context)) ?? 0) }
+        router.post("/views/:id") { _, context in try await addView(context) }
+        router.get("/views/:id/cache") { _, context in
+            try await views.explanation(of: productID(context), members: peer.snapshot().members)
+        }
         router.get("/database/:id") { _, context in try await stored(context) }
         router.get("/healthz") { _, _ in "alive\n" }
         router.get("/readyz") { _, _ in await ready() }
@@ -71,6 +78,21 @@ struct ShopRoutes: Sendable {
         await products.invalidate(id)
         guard existed else { throw HTTPError(.notFound, message: "There is no product \(id).") }
         return .noContent
+    }
+
+    /// The status of a failure tells the client whether it can retry: after 503 nothing was counted, and after 504 the view may have been.
+    private func addView(_ context: ShopContext) async throws -> ShopViews {
+        do {
+            return try await views.update(productID(context)) { count in
+                let next = (count ?? 0) + 1
+                count = next
+                return ShopViews(count: next)
+            }
+        } catch let error as PeerCacheError where error.code == .peerUnreachable || error.code == .overloaded {
+            throw HTTPError(.serviceUnavailable, message: "\(error)")
+        } catch let error as PeerCacheError where error.code == .indeterminate {
+            throw HTTPError(.gatewayTimeout, message: "\(error)")
+        }
     }
 
     private func stored(_ context: ShopContext) async throws -> Product {
