@@ -1,0 +1,89 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+
+/// Retries and placement changes spend a call's one deadline.
+///
+/// The tests count requests instead of measuring time. A busy machine can only lower the count, and a renewed deadline raises it.
+@Suite(.timeLimit(.minutes(3))) struct CallDeadlineTests {
+    enum Call: CaseIterable {
+        case get, getIfPresent, set, update
+
+        var request: RequestKind {
+            switch self {
+            case .get: .get
+            case .getIfPresent, .update: .look
+            case .set: .set
+            }
+        }
+
+        func run(on cache: Cache<Int, Int>) async throws {
+            switch self {
+            case .get: _ = try await cache.get(1)
+            case .getIfPresent: _ = try await cache.getIfPresent(1)
+            case .set: try await cache.set(1, 1)
+            case .update: try await cache.update(1) { $0 = 1 }
+            }
+        }
+    }
+
+    /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
+    private func withScriptedOwner(
+        answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
+        _ body: (Cache<Int, Int>, ScriptedPeer) async throws -> Void
+    ) async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+            let options = CacheOptions(nearFor: .zero, throwsIfUnreachable: true)
+            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
+                try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                try await body(cache, owner)
+            }
+        }
+    }
+
+    /// Publishes the same owners under a new digest, which a waiting call sees as a placement change.
+    private static func changePlacement(at peer: CachePeer) {
+        let routing = peer.core.table.routing
+        #expect(throws: Never.self) {
+            let placement = try Placement.build(members: routing.placement.members, digest: routing.digest &+ 1, ranks: 1)
+            peer.core.table.publish(Routing(placement: placement, me: routing.me, view: routing.view))
+        }
+    }
+
+    @Test(arguments: Call.allCases, [false, true]) func slowRefusalsDoNotExtendDeadline(call: Call, placementChanges: Bool) async throws {
+        try await withScriptedOwner { request, connection, peer in
+            guard request.kind == call.request else { return false }
+            let id = request.id
+            Task {
+                try await Task.sleep(for: .milliseconds(400))
+                if placementChanges { Self.changePlacement(at: peer) }
+                var refusal = WireResponse(id: id, status: .notOwner)
+                refusal.placement = peer.core.table.routing.digest
+                connection.respond(refusal)
+            }
+            return true
+        } _: { cache, owner in
+            let error = await #expect(throws: PeerCacheError.self) { try await call.run(on: cache) }
+            // A write is indeterminate if the deadline passes before its last refusal arrives.
+            #expect(error?.code == .peerUnreachable || (call == .set && error?.code == .indeterminate))
+            try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
+            #expect(owner.count(of: call.request) <= 3, "only three round trips of 400 ms can start within one second")
+        }
+    }
+
+    @Test(arguments: [Call.set, .update]) func placementChangeDoesNotRestartWaitForUnresponsiveOwner(call: Call) async throws {
+        try await withScriptedOwner { request, _, peer in
+            guard request.kind == call.request else { return false }
+            Task { Self.changePlacement(at: peer) }
+            return true
+        } _: { cache, owner in
+            try await expectError(call == .set ? .indeterminate : .peerUnreachable) { try await call.run(on: cache) }
+            try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
+            #expect(owner.count(of: call.request) == 1, "the first request used up the deadline")
+        }
+    }
+}
