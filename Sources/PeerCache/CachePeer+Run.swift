@@ -194,11 +194,17 @@ extension CachePeer {
 
     private func followMembers(_ transport: PeerTransport) async {
         for await view in transport.views {
+            guard view.digest != core.table.routing.view?.digest else {
+                core.updater.update(core, view: view)
+                continue
+            }
             // In a large cluster a placement takes long to build, and a rolling deploy changes the list all the time: at most a tenth of a
             // core for it. But keys that move wait until their peers agree, so not later than that.
-            let began = ClusterClock.monotonicNanoseconds
-            guard core.updater.update(core, view: view) else { continue }
-            let took = ClusterClock.monotonicNanoseconds - began
+            var took: Int64 = 0
+            await core.placementGate.pass(core) {
+                let began = ClusterClock.monotonicNanoseconds
+                if core.updater.update(core, view: view) { took = ClusterClock.monotonicNanoseconds - began }
+            }
             try? await Task.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
         }
     }

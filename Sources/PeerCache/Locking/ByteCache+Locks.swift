@@ -3,22 +3,51 @@ internal import PeerCacheTransport
 
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.
 extension ByteCache {
-    /// Locks keys at their owners and reads them. It does not run loaders. The caller must release the result.
+    /// Whether the cache supports only reads and plain writes.
+    package var isStrict: Bool { core.options.scheme != nil }
+
+    /// Throws the error of ``change(_:_:)`` if the cache is strict.
+    package func refuseIfStrict() throws { if isStrict { throw core.failed(StrictCache.cannotChange(core)) } }
+
+    /// Locks keys and reads them. It does not run loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:
     ///   - keys: distinct keys.
-    ///   - valueBytesMax: the limit for all values together, or nil to read only their metadata.
+    ///   - valueBytesMax: the limit for all values together, or nil to read only their metadata. A strict cache then reads nothing.
     ///   - deadline: the monotonic time at which to give up.
-    /// - Returns: nil if the cache is strict, or if an owner runs a version without locks.
+    /// - Returns: nil if an owner runs a version without locks.
     package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
         let core = core
         do {
             try core.refuseVersions()
             for key in keys { try await core.prepare(key) }
-            guard core.options.scheme == nil else { return nil }
             let keys = keys.map(core.key)
             for key in keys where core.peer.pendingRemovals.covers(key, of: core) { _ = try await core.remove(key) }
             return try await LockedKeys(keys, of: core, mode, valueBytesMax: valueBytesMax, deadline: deadline)
         } catch let error as PeerCacheError { throw core.failed(error) }
+    }
+
+    /// Waits for the transactions that are writing keys of a strict cache. In other caches the owner delays the read itself.
+    package func waitToRead(_ keys: [[UInt8]]) async throws {
+        let core = core
+        guard let voters = VoterLocks(core) else { return }
+        do { try await core.prepare() } catch { throw core.failed(error) }
+        await voters.waitToRead(keys.map(core.key))
+    }
+
+    /// Runs plain writes of a strict cache under the locks of their keys. In other caches the owner delays the writes itself.
+    package func excludingTransactions<Result>(on keys: [[UInt8]], _ write: () async throws -> Result) async throws -> Result {
+        guard core.votes != nil else { return try await write() }
+        func attempt() async throws -> LockedKeys? {
+            let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
+            return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
+        }
+        // Three short attempts outlast the lease of a stalled peer. One long attempt would get a long lease itself.
+        var locked: LockedKeys?
+        for attemptsLeft in (0..<3).reversed() where locked == nil {
+            do { locked = try await attempt() } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
+        }
+        defer { locked?.release() }
+        return try await write()
     }
 
     /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.
@@ -26,10 +55,18 @@ extension ByteCache {
 
     /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
     ///
-    /// An owner that is unreachable or runs a version without locks is not asked, because its keys cannot be locked either.
+    /// An owner that is unreachable or runs a version without locks is not asked, because its keys cannot be locked either. The answer is
+    /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
-        let core = core, routing = core.peer.table.routing
-        guard core.options.scheme == nil, let groups = routing.groupedByOwner(keys.map(core.key)) else { return true }
+        let core = core
+        guard core.votes == nil, await validate(keys.map(core.key), since: stamp, core) else { return false }
+        // An owner that has just left cannot be asked, and a replica may have answered the read in its place.
+        return !core.peer.placementGate.hasChanged(since: stamp)
+    }
+
+    private func validate(_ keys: [HashedKey], since stamp: Stamp, _ core: UntypedCache) async -> Bool {
+        let routing = core.peer.table.routing
+        guard let groups = routing.groupedByOwner(keys) else { return true }
         return await withTaskGroup(of: Bool.self) { group in
             var isUnchanged = true
             for (owner, keys) in groups {
@@ -43,7 +80,10 @@ extension ByteCache {
                         let answer = await core.call(owner, .validate, value: batch.encoded, patience: patience, leavesSilent: true) {
                             $0.guardStamp = stamp
                         }
-                        return (try? answer.get())?.status != .overtaken
+                        switch answer.map(\.status) {
+                        case .success(.overtaken), .success(.notOwner), .failure(.overloaded): return false
+                        case .success, .failure: return true
+                        }
                     }
                 }
             }

@@ -6,6 +6,8 @@ internal import PeerCacheTransport
 struct KeyLock: Sendable {
     /// How long a lock outlives its ``deadline``. The transaction computes and writes its result in this time.
     static let graceNanoseconds: Int64 = 2_000_000_000
+    /// A peer reports that the deadline has passed within a tick, and the caller waits this much longer for that report.
+    static let replyNanoseconds: Int64 = 500_000_000
 
     /// Identifies the transaction. Its writes carry the token as their turn.
     let token: UInt64
@@ -35,13 +37,22 @@ extension KeyOwner {
     /// - Parameters:
     ///   - lock: nil to read the keys without locking them.
     ///   - byteCount: the bytes that a value adds to the result.
-    /// - Returns: the state of a prefix of the keys. It ends early at a key that this peer cannot serve or lock in time, or when it has grown
-    ///   to the size of one reply.
+    /// - Returns: the state of a prefix of the keys. It is empty if this peer does not serve all of them. It ends early at a key that cannot
+    ///   be locked in time or before a placement change, or when it has grown to the size of one reply.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [Look] {
         var looks: [Look] = [], bytes = 0
+        // This requests all slots that are still being taken over, so that the caller does not start over once for each of them.
+        let routing = peer.table.routing
+        guard keys.count(where: { peer.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {
-            guard bytes < LockReply.bytesTarget, peer.table.routing.isOwned(key.hash) else { break }
-            if let lock, await !cache.updateQueue.acquire(key.bytes, lock) { break }
+            guard bytes < LockReply.bytesTarget else { break }
+            if let lock {
+                guard await cache.updateQueue.acquire(key.bytes, lock) else { break }
+                guard !peer.placementGate.isClosed else {
+                    cache.updateQueue.end(key.bytes, lock.token)
+                    break
+                }
+            }
             guard var look = await look(at: key, turn: lock?.token ?? 0) else { break }
             if let value = look.found?.bytes {
                 let count = byteCount(value)

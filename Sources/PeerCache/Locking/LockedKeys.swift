@@ -2,11 +2,11 @@ internal import NIOCore
 package import PeerCacheCore
 internal import PeerCacheTransport
 
-/// The keys of one cache that a transaction has locked at their owners (`Protocol.md, "Key locks"`).
+/// The keys of one cache that a transaction has locked at their owners, or at their voters if the cache is strict
+/// (`Protocol.md, "Key locks"`).
 ///
 /// This is two-phase locking. The caller locks and reads all keys, computes its result, and writes each changed key, which releases that key's
-/// lock. All callers lock owners and keys in the same order, so they cannot deadlock while they agree on the placement. If they disagree, the
-/// deadline ends the wait.
+/// lock. All callers lock owners and keys in the same order, so they cannot deadlock.
 package struct LockedKeys: Sendable {
     package enum Mode: Sendable {
         /// Reads the keys without locking them.
@@ -27,33 +27,51 @@ package struct LockedKeys: Sendable {
         package var readAt: Stamp
         /// The longest value that the key's owner accepts.
         package var valueBytesMax: Int
-        fileprivate var owner: PeerID
+        /// Nil in a strict cache.
+        fileprivate var owner: PeerID?
     }
 
     /// The values of the keys are too long to be read together.
     package struct TooLarge: Error {}
 
+    /// An owner cannot grant a lock now. The caller must release its locks in all caches before it tries again, because a placement change
+    /// may be waiting for them.
+    private struct Refused: Error {}
+
     /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. The rest of the lease is
     /// left for the writes.
     package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
-    /// The owner reports its own timeout within a tick, and the caller waits for that report.
-    private static let replyNanoseconds: Int64 = 500_000_000
 
     package private(set) var entries: [[UInt8]: Entry] = [:]
     private let cache: UntypedCache
     private let lock: KeyLock
-    /// The keys that each owner may have locked, including those of requests that got no reply.
+    /// The keys that each peer may have locked, including those of requests that got no reply.
     private var requested: [PeerID: Set<[UInt8]>] = [:]
     private var peer: LocalPeer { cache.peer }
 
     // MARK: Locking
 
+    /// Runs `body` again whenever an owner has refused one of its locks. The deadline of the locks ends the repetition.
+    /// - Parameter body: calls ``ByteCache/lock(_:_:valueBytesMax:until:)``, and releases all of its locks if that throws.
+    package static func retrying<Result>(_ body: () async throws -> Result) async throws -> Result {
+        while true {
+            do { return try await body() } catch is Refused { try await Task.sleep(for: .milliseconds(10)) }
+        }
+    }
+
     /// Returns nil, with no key locked, if an owner does not support locks.
     init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
         self.cache = cache
         lock = KeyLock(token: mode == .unlocked ? 0 : KeyLock.makeToken(), isReadOnly: mode != .write, deadline: deadline)
-        var isComplete = false
-        do { isComplete = try await acquire(keys, valueBytesMax: valueBytesMax) } catch {
+        var isComplete = true
+        do {
+            if let voters = VoterLocks(cache) {
+                try await acquire(keys, at: voters)
+                if let valueBytesMax { try await readByQuorum(keys, valueBytesMax: valueBytesMax) }
+            } else {
+                isComplete = try await acquire(keys, valueBytesMax: valueBytesMax)
+            }
+        } catch {
             release()
             throw error
         }
@@ -72,39 +90,62 @@ package struct LockedKeys: Sendable {
 
     private mutating func acquire(_ keys: [HashedKey], valueBytesMax: Int?) async throws -> Bool {
         var bytes = 0
-        placements: while entries.count < keys.count {
-            let routing = peer.table.routing, remaining = keys.filter { entries[$0.bytes] == nil }
-            guard let groups = routing.groupedByOwner(remaining) else { throw KeyClient(peer: peer).nobodyOwns }
-            for (owner, owned) in groups {
-                var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
-                while !rest.isEmpty {
-                    try Task.checkCancellation()
-                    guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timedOut }
-                    let batch = KeyBatch(prefixOf: rest), fences = batch.keys.map(cache.invalidationFence)
-                    if lock.token != 0 { requested[owner, default: []].formUnion(batch.keys.map(\.bytes)) }
-                    switch try await request(batch, from: owner, routing, withValues: valueBytesMax != nil) {
-                    case .unsupported: return false
-                    case .retry:
-                        await peer.waitForPath(to: nil, orChangeOf: routing.digest, within: .milliseconds(10))
-                        continue placements
-                    case .locked(let reply):
-                        let now = Stamp(clock: peer.clock.reading(), origin: 0)
-                        for (index, look) in reply.looks.enumerated() {
-                            let key = batch.keys[index]
-                            var found = look.found
-                            if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) { found = nil }
-                            entries[key.bytes] = Entry(
-                                held: found.map(ByteCache.Held.init), version: look.guardStamp, readAt: now,
-                                valueBytesMax: reply.valueBytesMax, owner: owner)
-                            bytes += look.found?.bytes.readableBytes ?? 0
-                        }
-                        if let valueBytesMax, bytes > valueBytesMax { throw TooLarge() }
-                        rest = rest.dropFirst(reply.looks.count)
+        let routing = peer.table.routing
+        guard let groups = routing.groupedByOwner(keys) else { throw KeyClient(peer: peer).nobodyOwns }
+        for (owner, owned) in groups {
+            var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
+            while !rest.isEmpty {
+                try Task.checkCancellation()
+                guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timedOut }
+                let batch = KeyBatch(prefixOf: rest), fences = batch.keys.map(cache.invalidationFence)
+                if lock.token != 0 { requested[owner, default: []].formUnion(batch.keys.map(\.bytes)) }
+                switch try await request(batch, from: owner, routing, withValues: valueBytesMax != nil) {
+                case .unsupported: return false
+                case .retry: throw Refused()
+                case .locked(let reply):
+                    let now = Stamp(clock: peer.clock.reading(), origin: 0)
+                    for (index, look) in reply.looks.enumerated() {
+                        let key = batch.keys[index]
+                        var found = look.found
+                        if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) { found = nil }
+                        entries[key.bytes] = Entry(
+                            held: found.map(ByteCache.Held.init), version: look.guardStamp, readAt: now,
+                            valueBytesMax: reply.valueBytesMax, owner: owner)
+                        bytes += look.found?.bytes.readableBytes ?? 0
                     }
+                    if let valueBytesMax, bytes > valueBytesMax { throw TooLarge() }
+                    rest = rest.dropFirst(reply.looks.count)
                 }
             }
         }
         return true
+    }
+
+    private mutating func acquire(_ keys: [HashedKey], at voters: VoterLocks) async throws {
+        for (holder, keys) in voters.groupedByHolder(keys, peer.table.routing) {
+            requested[holder] = Set(keys.map(\.bytes))
+            guard try await voters.acquire(keys, at: holder, lock) else { throw timedOut }
+        }
+        for key in keys { entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: peer.valueBytesMax) }
+    }
+
+    private mutating func readByQuorum(_ keys: [HashedKey], valueBytesMax: Int) async throws {
+        let bytes = Lock(0)
+        let values = try await cache.loadMany(count: keys.count) { [cache] index in
+            let found = try await cache.readHeldUncounted(keys[index])
+            try bytes.withLock { bytes in
+                bytes += found?.bytes.readableBytes ?? 0
+                if bytes > valueBytesMax { throw TooLarge() }
+            }
+            return found
+        }
+        // Other commands may have written the keys if the reads have outlasted the lease.
+        guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timedOut }
+        let now = Stamp(clock: peer.clock.reading(), origin: 0)
+        for case (let index, let found?) in values {
+            entries[keys[index].bytes] = Entry(
+                held: ByteCache.Held(found), version: found.stamp, readAt: now, valueBytesMax: peer.valueBytesMax)
+        }
     }
 
     private func request(_ batch: KeyBatch, from owner: PeerID, _ routing: Routing, withValues: Bool) async throws -> Attempt {
@@ -113,8 +154,8 @@ package struct LockedKeys: Sendable {
             return looks.isEmpty ? .retry : .locked(LockReply(valueBytesMax: peer.valueBytesMax, looks: looks))
         }
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
-        let patience = Patience(.nanoseconds(wait + Self.replyNanoseconds))
-        let answer = await cache.call(owner, .lock, value: batch.encoded, patience: patience) {
+        let patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+        let answer = await cache.call(owner, .lock, value: batch.encoded, patience: patience, leavesSilent: true) {
             ($0.turn, $0.ttlMilliseconds) = (lock.token, UInt64(wait / 1_000_000))
             if withValues { $0.flags.formUnion(.value) }
             if lock.isReadOnly { $0.flags.formUnion(.readOnly) }
@@ -150,9 +191,9 @@ package struct LockedKeys: Sendable {
     }
 
     /// Releases the locks that are still held. It does not wait, because a lock also ends with its lease or its connection.
-    /// - Parameter written: keys whose write has already released them.
-    package func release(except written: Set<[UInt8]> = []) {
-        for (owner, keys) in requested { release(keys.subtracting(written).map(cache.key), at: owner) }
+    /// - Parameter kept: keys that will be released by their writes.
+    package func release(except kept: Set<[UInt8]> = []) {
+        for (owner, keys) in requested { release(keys.subtracting(kept).map(cache.key), at: owner) }
     }
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
@@ -176,17 +217,19 @@ package struct LockedKeys: Sendable {
 
     /// Writes a locked key and releases its lock.
     ///
-    /// The lock is lost if the key moves to another owner or the lease expires. The write then succeeds only if no other write has come between.
+    /// The lock is lost if its owner fails or the lease expires. The write then succeeds only if no other write has come between. A strict
+    /// cache cannot check that, so its write fails once the lease has expired.
     /// - Parameter isOverwrite: whether the new value is independent of the old one.
     /// - Throws: `.indeterminate` if one has, or the errors of any write.
     package func write(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws {
         guard var entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else { return }
         let key = cache.key(bytes)
+        guard let owner = entry.owner else { return try await writeByQuorum(content, to: key) }
         if isOverwrite, kept.isEmpty { entry.version = Look.overwriteGuard }
-        if try await writeLocked(content, keeping: kept, to: key, entry) {
+        if try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner) {
             return cache.counters.add(content.isRemoval ? .removes : .sets)
         }
-        release([key], at: entry.owner)
+        release([key], at: owner)
         let isWritten = try await cache.change(bytes) { found -> (Change, Bool) in
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
             if found?.stamp == entry.held?.stamp { return (.write(content, keeps: kept), true) }
@@ -198,6 +241,18 @@ package struct LockedKeys: Sendable {
         throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key was lost, and the key has changed since")
     }
 
+    private func writeByQuorum(_ content: Content, to key: HashedKey) async throws {
+        defer { for (holder, keys) in requested where keys.contains(key.bytes) { release([key], at: holder) } }
+        guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else {
+            throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key expired before the key was written")
+        }
+        if case .value(let bytes, let ttl, _, let tags) = content {
+            _ = try await cache.set(bytes, ttl: ttl, tags: tags, under: key)
+        } else {
+            _ = try await cache.remove(key)
+        }
+    }
+
     private func hasExpired(_ entry: Entry) -> Bool {
         guard let ttl = entry.held?.ttl else { return false }
         let elapsed = Int64(peer.clock.reading() >> 16) - Int64(entry.readAt.milliseconds)
@@ -206,23 +261,25 @@ package struct LockedKeys: Sendable {
     }
 
     /// Returns false if the owner has not acknowledged the write.
-    private func writeLocked(_ content: Content, keeping kept: Change.Kept, to key: HashedKey, _ entry: Entry) async throws -> Bool {
-        if entry.owner == peer.me {
-            guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: entry.version) }) else {
+    private func writeLocked(
+        _ content: Content, keeping kept: Change.Kept, to key: HashedKey, version: Stamp, at owner: PeerID
+    ) async throws -> Bool {
+        if owner == peer.me {
+            guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
             }
-            let look = Look(found: nil, guardStamp: entry.version, turn: lock.token)
+            let look = Look(found: nil, guardStamp: version, turn: lock.token)
             let status = try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key).status
             return status == .ok || status == .superseded
         }
         let begun = Stamp(clock: peer.clock.reading(), origin: 0), timeout = peer.configuration.requestTimeout
-        let answer = await cache.send(.change, content, of: key, stamp: begun, to: entry.owner, patience: timeout) {
-            ($0.guardStamp, $0.turn) = (entry.version, lock.token)
+        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: timeout) {
+            ($0.guardStamp, $0.turn) = (version, lock.token)
             $0.flags.formUnion(kept.flags)
         }
         guard case .success(let response) = answer else { return false }
         switch response.status {
-        case .ok: FastCache(cache: cache).acknowledged(key, response.stamp, by: entry.owner)
+        case .ok: FastCache(cache: cache).acknowledged(key, response.stamp, by: owner)
         case .superseded: cache.dropNear(key, below: response.stamp)
         case .timedOut: throw cache.owner.unconfirmed
         default: return false

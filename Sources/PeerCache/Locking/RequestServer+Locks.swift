@@ -9,7 +9,8 @@ extension RequestServer {
 
     func answerLocking(_ request: CacheRequest) {
         let cache = request.cache, reply = request.reply, token = request.wire.turn
-        guard cache.votes == nil else { return reply.refuse(.unsupported) }
+        // The peers disagree on the kind of the cache during a deploy that changes it.
+        guard request.wire.kind == .unlock || (cache.votes == nil) == (request.wire.scheme == 0) else { return reply.refuse(.unsupported) }
         guard let wireKeys = WireKeys(request.wire.value) else { return reply.refuse(.malformed) }
         let keys = wireKeys.map { cache.key(Array($0)) }
         switch request.wire.kind {
@@ -27,6 +28,7 @@ extension RequestServer {
         let lock = KeyLock(
             token: request.wire.turn, isReadOnly: request.wire.flags.contains(.readOnly),
             deadline: ClusterClock.monotonicNanoseconds + wait, connection: request.connection)
+        guard cache.votes == nil else { return lockAsVoter(keys, lock, request) }
         cache.counters.add(.served, UInt64(keys.count))
         start(reply) { [peer] in
             let looks = await cache.owner.lock(keys, with: lock.token == 0 ? nil : lock) {
@@ -34,6 +36,21 @@ extension RequestServer {
             }
             guard !looks.isEmpty else { return reply.refuse(.notOwner, digest: peer.table.routing.digest) }
             reply.send(LockReply(valueBytesMax: peer.valueBytesMax, looks: looks).encoded())
+        }
+    }
+
+    /// Answers ``VoterLocks``, whatever this peer's placement is. Without a token, the caller only waits until it may read the keys.
+    private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
+        let queue = request.cache.updateQueue, reply = request.reply
+        guard lock.token == 0 else {
+            start(reply) { reply.send(await queue.acquire(keys, lock) ? .ok : .timedOut) }
+            return
+        }
+        let locked = keys.map(\.bytes).filter(queue.blocksRead)
+        guard !locked.isEmpty else { return reply.send(.ok) }
+        start(reply) {
+            for key in locked { await queue.waitToRead(key) }
+            reply.send(.ok)
         }
     }
 

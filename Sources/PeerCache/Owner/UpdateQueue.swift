@@ -42,6 +42,9 @@ final class UpdateQueue: Sendable {
 
     var hasLocks: Bool { lockCount.load(ordering: .relaxed) > 0 }
 
+    /// Like ``hasLocks``, but ordered with the granting of locks on other threads.
+    var hasLocksExactly: Bool { state.withLock { $0.lockCount > 0 } }
+
     /// Whether the key has neither a turn nor a lock.
     func isFree(_ key: [UInt8]) -> Bool { isIdle || state.withLock { $0.queues[key] == nil } }
 

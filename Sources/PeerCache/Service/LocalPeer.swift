@@ -30,6 +30,7 @@ final class LocalPeer: Sendable {
     let directory: ConnectionDirectory
     let table: RoutingTable
     let updater = PlacementUpdater()
+    let placementGate = PlacementGate()
     let replicator: Replicator
     let lease: LeaseKeeper
     /// Runs the loaders of all caches. One that ignores cancellation counts until it ends.

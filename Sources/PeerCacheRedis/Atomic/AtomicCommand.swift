@@ -23,6 +23,10 @@ struct AtomicCommand: Sendable {
     var isReadOnly = false
     /// False if the body only needs to know which keys exist.
     var needsValues = true
+    /// The databases in which the body only reads keys or writes them plainly. A strict cache supports nothing else.
+    var plainDatabases: Set<Int> = []
+    /// Whether the body consists of plain writes, so that it does not depend on the state of its keys.
+    var onlyOverwrites = false
     var runsScript = false
     var watched: WatchedKeys?
     /// Replaces the runner's own fallback for keys that cannot be locked.
@@ -36,6 +40,8 @@ extension AtomicCommand {
         self.init(
             keys: plan.steps.map { DatabaseKey($0.key, in: database) }, isReadOnly: plan.isRead,
             needsValues: plan.steps.contains(where: \.operation.needsValue),
+            plainDatabases: plan.steps.allSatisfy { $0.operation.isRead || $0.operation.isPlainWrite } ? [database] : [],
+            onlyOverwrites: plan.steps.allSatisfy(\.operation.isPlainWrite),
             body: { space throws(Interruption) in try space.run(plan, in: database) })
     }
 

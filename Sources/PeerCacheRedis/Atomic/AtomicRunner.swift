@@ -4,7 +4,7 @@ internal import PeerCacheTransport
 
 /// Runs an ``AtomicCommand`` so that no other client of the port, on any peer, sees or changes its keys in between.
 ///
-/// A command on one key is a compare-and-set at the key's owner. Any other command locks its keys at their owners, runs, and writes.
+/// A command on one key is a compare-and-set at the key's owner. Any other command locks its keys, runs, and writes.
 struct AtomicRunner {
     private typealias Interruption = AtomicCommand.Interruption
 
@@ -63,19 +63,32 @@ struct AtomicRunner {
     // MARK: Several keys
 
     private func runLocked(_ keys: Set<DatabaseKey>) async throws -> Reply {
-        var locks: [Int: any KeyLocks] = [:], written: [Int: Set<[UInt8]>] = [:], states: [DatabaseKey: KeyState] = [:]
-        func release() { for (database, lock) in locks { lock.release(except: written[database] ?? []) } }
+        let groups = Dictionary(grouping: keys, by: \.database)
+        for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
+        // Ports may number their databases differently, so the lock order goes by the names of the caches. Strict caches come first, because
+        // their quorums wait for placement changes, which in turn wait for the locks of the other caches.
+        func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
+        let ordered = groups.sorted { rank($0.key) < rank($1.key) }, deadline = server.limits.lockDeadline(keyCount: keys.count)
+        return try await LockedKeys.retrying { try await runLocked(keys, inOrder: ordered, until: deadline) }
+    }
+
+    private func runLocked(
+        _ keys: Set<DatabaseKey>, inOrder groups: [(key: Int, value: [DatabaseKey])], until deadline: Int64
+    ) async throws -> Reply {
+        var locks: [Int: any KeyLocks] = [:], states: [DatabaseKey: KeyState] = [:]
+        func release() {
+            for lock in locks.values { lock.release(except: []) }
+            locks = [:]
+        }
         defer { release() }
-        let deadline = server.limits.lockDeadline(keyCount: keys.count)
-        // Ports may number their databases differently, so the lock order goes by the names of the caches.
-        let groups = Dictionary(grouping: keys, by: \.database).sorted { server.databases[$0.key].name < server.databases[$1.key].name }
         for (database, owned) in groups {
-            let lock = try await server.store(database).lock(
+            // A strict cache has no way to read only the metadata of a key.
+            let store = server.store(database), needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
+            let lock = try await store.lock(
                 owned.map(\.bytes), command.isReadOnly ? .read : .write,
-                valueBytesMax: command.needsValues ? server.limits.replyBytesMax : nil, until: deadline)
+                valueBytesMax: needsValues ? server.limits.replyBytesMax : nil, until: deadline)
             guard let lock else {
                 release()
-                locks = [:]
                 if let runWithoutLocks = command.runWithoutLocks { return await runWithoutLocks() }
                 return try await runKeyByKey(Array(keys))
             }
@@ -91,11 +104,14 @@ struct AtomicRunner {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }
         let changed = keys.filter { space.change(of: $0) != .keep }
+        // Unchanged keys are released first, so that they do not delay a placement change that the writes may have to wait for.
+        for (database, lock) in locks { lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes))) }
         if let error = await write(changed, from: space, locks) {
             let cause = (error as? PeerCacheError)?.message ?? "\(error)"
             return .error("ERR the command may have written only some of its keys: \(cause)")
         }
-        for key in changed { written[key.database, default: []].insert(key.bytes) }
+        // Each write has released its own lock.
+        locks = [:]
         return reply
     }
 

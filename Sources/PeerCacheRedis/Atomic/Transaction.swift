@@ -79,6 +79,9 @@ struct Transaction: Sendable {
             keys: commands.flatMap(\.keys), isReadOnly: commands.allSatisfy(\.isReadOnly),
             needsValues: commands.contains(where: \.needsValues), runsScript: commands.contains(where: \.runsScript), watched: watched,
             body: { space throws(AtomicCommand.Interruption) in try Self.run(commands, &space) })
+        let changed = commands.flatMap { Set($0.keys.map(\.database)).subtracting($0.plainDatabases) }
+        whole.plainDatabases = Set(commands.flatMap(\.plainDatabases)).subtracting(changed)
+        whole.onlyOverwrites = commands.allSatisfy(\.onlyOverwrites)
         if isPlain { whole.runWithoutLocks = { await runPlans(server) } }
         await preload(steps, server)
         return await AtomicRunner.run(whole, on: server)

@@ -39,7 +39,11 @@ final class WatchedKeys: Sendable {
         }
         defer { for key in keys { record(key, nil) } }
         let store = server.store(database), deadline = server.limits.lockDeadline(keyCount: keys.count)
-        if let entries = try await store.lock(Array(Set(keys)), .unlocked, valueBytesMax: nil, until: deadline) {
+        try store.refuseIfStrict()
+        let entries = try await LockedKeys.retrying {
+            try await store.lock(Array(Set(keys)), .unlocked, valueBytesMax: nil, until: deadline)
+        }
+        if let entries {
             for key in keys { record(key, KeyVersion(entries[key])) }
         } else {
             for key in keys { record(key, KeyVersion(try await store.change(key) { (.keep, $0) })) }

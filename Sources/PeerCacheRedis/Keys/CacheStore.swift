@@ -19,9 +19,13 @@ final class CacheStore: KeyStore {
 
     var loads: Bool { cache.loads || hasLoadFailed.load(ordering: .relaxed) }
 
-    func get(_ key: [UInt8]) async throws -> HeldValue? { try await cache.get(key).map { expiry.value($0, readAt: cache.now) } }
+    func get(_ key: [UInt8]) async throws -> HeldValue? {
+        try await cache.waitToRead([key])
+        return try await cache.get(key).map { expiry.value($0, readAt: cache.now) }
+    }
 
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
+        try await cache.waitToRead(keys)
         do { return try await cache.getMany(keys) } catch let error as PeerCacheError {
             if [.loadFailed, .loadTimedOut].contains(error.code) { hasLoadFailed.store(true, ordering: .relaxed) }
             throw error
@@ -30,16 +34,20 @@ final class CacheStore: KeyStore {
 
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws {
         let (ttl, tags) = expiry.stored(ttl)
-        try await cache.set(key, value, ttl: ttl, tags: tags)
+        try await cache.excludingTransactions(on: [key]) { try await cache.set(key, value, ttl: ttl, tags: tags) }
     }
 
     func setMany(_ values: [(key: [UInt8], value: ByteBuffer)]) async throws {
-        try await cache.setMany(values, ttl: expiry.stored(nil).ttl)
+        try await cache.excludingTransactions(on: values.map(\.key)) { try await cache.setMany(values, ttl: expiry.stored(nil).ttl) }
     }
 
     func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
         let stored = expiry.stored(ttl)
-        if stored.tags.isEmpty { return await cache.setEach(values, ttl: stored.ttl) }
+        if stored.tags.isEmpty {
+            do {
+                return try await cache.excludingTransactions(on: values.map(\.key)) { await cache.setEach(values, ttl: stored.ttl) }
+            } catch { return values.map { _ in error } }
+        }
         // A batch cannot carry tags.
         var errors = [(any Error)?](repeating: nil, count: values.count)
         for (index, (key, value)) in values.enumerated() { do { try await set(key, value, ttl: ttl) } catch { errors[index] = error } }
@@ -58,6 +66,10 @@ final class CacheStore: KeyStore {
         let value = held.map { expiry.value($0, readAt: cache.now) }, (change, result) = try decide(value)
         return (expiry.change(change, of: held, hasDefaultTTL: value?.hasDefaultTTL ?? false), result)
     }
+
+    var isStrict: Bool { cache.isStrict }
+
+    func refuseIfStrict() throws { try cache.refuseIfStrict() }
 
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
         try await cache.lock(keys, mode, valueBytesMax: valueBytesMax, until: deadline).map { CacheLocks(keys: $0, expiry: expiry) }
@@ -101,5 +113,5 @@ private struct CacheLocks: KeyLocks {
         try await keys.write(translated, to: key, isOverwrite: isOverwrite)
     }
 
-    func release(except written: Set<[UInt8]>) { keys.release(except: written) }
+    func release(except kept: Set<[UInt8]>) { keys.release(except: kept) }
 }

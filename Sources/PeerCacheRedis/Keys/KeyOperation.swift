@@ -122,6 +122,8 @@ enum KeyOperation: Sendable {
         }
     }
 
+    var isPlainWrite: Bool { if case .store = self { true } else { false } }
+
     var needsValue: Bool {
         switch self {
         case .text, .read, .change: true

@@ -99,13 +99,17 @@ struct KeyRunner: Sendable {
 
     /// Finishes a command that uses one key, or that only reads.
     ///
-    /// Several keys are read without locks. They are locked and read again only if one of them was written in the meantime.
+    /// Several keys are read without locks. They are locked and read again if one of them was written in the meantime, or if the cache
+    /// is strict.
     func run(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let replies = await run(plan.steps, progress.replies), reply = plan.combine(replies)
         guard plan.steps.count > 1, !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
             let keys = Array(Set(keys(of: plan))), deadline = limits.lockDeadline(keyCount: keys.count)
-            guard let locks = try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline) else { return reply }
+            let locks = try await LockedKeys.retrying {
+                try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
+            }
+            guard let locks else { return reply }
             locks.release(except: [])
             return plan.combine(
                 zip(plan.steps, replies).map { step, unlockedReply in

@@ -40,14 +40,14 @@ struct LockedEntry: Sendable {
     var valueBytesMax = Int.max
 }
 
-/// Keys of one cache that are locked at their owners.
+/// Keys of one cache that are locked.
 protocol KeyLocks: Sendable {
     subscript(key: [UInt8]) -> LockedEntry { get }
     /// Writes a key and releases its lock.
     /// - Parameter isOverwrite: whether a plain `SET` has replaced the value. Other regions then drop theirs.
     func write(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws
-    /// Releases the locks of the keys that were not written.
-    func release(except written: Set<[UInt8]>)
+    /// Releases the locks, except those that will be released by writes.
+    func release(except kept: Set<[UInt8]>)
 }
 
 /// What the commands need of one cache.
@@ -73,8 +73,12 @@ protocol KeyStore: Sendable {
 
     // MARK: Several keys
 
-    /// Locks and reads distinct keys. Returns nil if the cache is strict, or if an owner runs a version without locks.
-    /// - Parameter valueBytesMax: the limit for all values together, or nil if their bytes are not needed.
+    /// Whether the cache supports only reads and plain writes.
+    var isStrict: Bool { get }
+    /// Throws the error of ``change(_:_:)`` if the cache is strict.
+    func refuseIfStrict() throws
+    /// Locks and reads distinct keys, within `LockedKeys.retrying`. Returns nil if an owner runs a version without locks.
+    /// - Parameter valueBytesMax: the limit for all values together, or nil if their bytes are not needed. A strict cache then reads nothing.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
     /// The cluster's time.
     var now: Stamp { get }

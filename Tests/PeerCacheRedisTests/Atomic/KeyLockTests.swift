@@ -13,7 +13,8 @@ import Testing
 
     private func lock(on peer: CachePeer, within wait: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + wait.nanosecondsSaturating
-        return try #require(try await ByteCache(peer, "zero").lock(keys, .write, valueBytesMax: 1000, until: deadline))
+        let cache = ByteCache(peer, "zero")
+        return try #require(try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
     }
 
     @Test func lockTimesOutWhileAnotherTransactionHoldsTheKeys() async throws {

@@ -92,6 +92,9 @@ final class MemoryStore: KeyStore {
         }
     }
 
+    let isStrict = false
+    func refuseIfStrict() {}
+
     /// Reads the keys without excluding other clients. Tests of concurrent transactions use real peers.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
         supportsLocks ? Snapshot(store: self, values: values.withLock { $0 }) : nil
@@ -107,7 +110,7 @@ final class MemoryStore: KeyStore {
         func write(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws {
             try await store.change(key) { _ in (change, ()) }
         }
-        func release(except written: Set<[UInt8]>) {}
+        func release(except kept: Set<[UInt8]>) {}
     }
 
     var now: Stamp { .zero }

@@ -16,6 +16,28 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
     throw NotInTime(description: "\(what): not within \(seconds) s")
 }
 
+extension CacheOptions {
+    static let strict = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+}
+
+/// Creates a peer and its port. The caller runs them.
+func makeNode(
+    joining seed: CachePeer?, connectionsMax: Int = 100, options: CacheOptions = .init(),
+    configure: (inout CachePeerConfiguration) -> Void = { _ in }
+) throws -> (peer: CachePeer, port: RedisPort) {
+    var configuration = CachePeerConfiguration(cluster: "redis")
+    configuration.bind.port = 0
+    configuration.discovery = seed?.address.map { .peers([$0]) } ?? .none
+    configuration.memory = .megabytes(16)
+    configuration.leaveGrace = .milliseconds(20)
+    configuration.logger.logLevel = .error
+    if options == .strict { configuration.minimumPeers = 2 }
+    configure(&configuration)
+    let peer = try CachePeer(configuration: configuration)
+    let databases = ["zero", "one"].map { RedisPort.Database(cache: $0, options: options) }
+    return (peer, try RedisPort(peer, port: 0, databases: databases, connectionsMax: connectionsMax))
+}
+
 /// Peers of one cluster in this process, each with a port for clients of Redis.
 func withPorts(
     _ count: Int, connectionsMax: Int = 100, options: CacheOptions = .init(),
@@ -26,16 +48,7 @@ func withPorts(
         var peers: [CachePeer] = [], ports: [RedisPort] = []
         defer { group.cancelAll() }
         for _ in 0..<count {
-            var configuration = CachePeerConfiguration(cluster: "redis")
-            configuration.bind.port = 0
-            configuration.discovery = peers.first?.address.map { .peers([$0]) } ?? .none
-            configuration.memory = .megabytes(16)
-            configuration.leaveGrace = .milliseconds(20)
-            configuration.logger.logLevel = .error
-            configure(&configuration)
-            let peer = try CachePeer(configuration: configuration)
-            let databases = ["zero", "one"].map { RedisPort.Database(cache: $0, options: options) }
-            let port = try RedisPort(peer, port: 0, databases: databases, connectionsMax: connectionsMax)
+            let (peer, port) = try makeNode(joining: peers.first, connectionsMax: connectionsMax, options: options, configure: configure)
             group.addTask { try await peer.run() }
             group.addTask { try await port.run() }
             try await eventually("both listen") { peer.address != nil && port.address != nil }

@@ -1,0 +1,106 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheRedis
+
+/// Transactions during graceful stops and joins. There are enough keys for each membership change to move some.
+@Suite(.serialized) struct LockHandoffTests {
+    enum Change: CaseIterable { case stop, join }
+
+    private let names = (0..<24).map { "k\($0)" }
+
+    private func bePatient(_ configuration: inout CachePeerConfiguration) { configuration.requestTimeout = .seconds(20) }
+
+    /// Stops the last peer or adds another one, and returns when the first peer has the new placement.
+    private func perform(_ change: Change, _ peers: [CachePeer], _ options: CacheOptions, then body: () async throws -> Void) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            switch change {
+            case .stop: await peers[2].stop()
+            case .join:
+                let joiner = try makeNode(joining: peers[0], options: options, configure: bePatient).peer
+                group.addTask { try await joiner.run() }
+                try await eventually("the peer has joined") { peers[0].snapshot().memberCount == 4 && joiner.readiness.isReady }
+            }
+            try await body()
+        }
+    }
+
+    @Test(arguments: Change.allCases, [false, true]) func keysStayLockedUntilTheyAreWritten(change: Change, isStrict: Bool) async throws {
+        let options = isStrict ? CacheOptions.strict : .init(), keys = names.map { Array($0.utf8) }
+        try await withPorts(3, options: options, configure: bePatient) { peers, ports in
+            let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000, cache = ByteCache(peers[0], "zero")
+            let locked = try #require(
+                try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
+            let value = ByteCache.Change.store(ByteBuffer(string: "new"), ttl: nil), hasRead = Lock(false)
+            try await locked.write(value, to: keys[0])
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask { @Sendable in
+                    try await perform(change, peers, options) { try await eventually("all keys are read") { hasRead.withLock { $0 } } }
+                }
+                // The pauses give the keys time to move, and the readers time to see them unwritten. The result does not depend on them.
+                try await Task.sleep(for: .seconds(1))
+                group.addTask { @Sendable in
+                    defer { hasRead.withLock { $0 = true } }
+                    try await withClients(names.count, of: [ports[1]]) { try await $1.expect("GET \(names[$0])", .string("new")) }
+                }
+                try await Task.sleep(for: .milliseconds(500))
+                for key in keys.dropFirst() { try await locked.write(value, to: key) }
+                try await group.waitForAll()
+            }
+        }
+    }
+
+    @Test(arguments: Change.allCases) func transfersKeepTheirSum(change: Change) async throws {
+        try await withPorts(3, configure: bePatient) { peers, ports in
+            let isRunning = Lock(true), transfers = Lock(0)
+            @Sendable func waitForTransfers() async throws {
+                let target = transfers.withLock { $0 } + 20
+                try await eventually("transfers succeed") { transfers.withLock { $0 } >= target }
+            }
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask { @Sendable in
+                    defer { isRunning.withLock { $0 = false } }
+                    try await waitForTransfers()
+                    try await perform(change, peers, .init()) {
+                        try await waitForTransfers()
+                        isRunning.withLock { $0 = false }
+                        try await eventually("the clients have ended") { transfers.withLock { $0 } < 0 }
+                    }
+                }
+                try await withClients(8, of: Array(ports.prefix(2))) { index, client in
+                    while isRunning.withLock({ $0 }) {
+                        guard index < 6 else {
+                            try await expectZeroSum(client)
+                            continue
+                        }
+                        let keys = names.shuffled()
+                        let reply = try await client.transaction("INCRBY \(keys[0]) 3", "DECR \(keys[1])", "DECRBY \(keys[2]) 2")
+                        guard case .error(let text) = reply else {
+                            transfers.withLock { $0 += 1 }
+                            continue
+                        }
+                        #expect(text.hasPrefix("TRYAGAIN"))
+                    }
+                }
+                try await withClients(1, of: ports) { try await expectZeroSum($1) }
+                transfers.withLock { $0 = -1 }
+                try await group.waitForAll()
+            }
+        }
+    }
+
+    private func expectZeroSum(_ client: RespClient) async throws {
+        let reply = try await client.ask("MGET " + names.joined(separator: " "))
+        guard case .list(let values) = reply else {
+            Issue.record("\(reply)")
+            return
+        }
+        var sum = 0
+        for case .bytes(let text) in values { sum += try #require(Int(String(buffer: text))) }
+        #expect(sum == 0)
+    }
+}

@@ -1,0 +1,77 @@
+import PeerCache
+import PeerCacheCore
+import Testing
+
+@testable import PeerCacheRedis
+
+/// Commands on strict caches, whose keys are locked at their voters.
+@Suite(.serialized) struct StrictAtomicityTests {
+    @Test func plainWritesCannotLandInsideATransaction() async throws {
+        try await withPorts(3, options: .strict) { _, ports in
+            let replaced = Lock<[Reply]>([]), isRunning = Lock(true)
+            try await withClients(3, of: ports) { index, client in
+                guard index == 0 else {
+                    // If a transaction overwrites a value without having read it, the next read finds neither value.
+                    for round in 0..<40 {
+                        try await client.expect("SET a\(index) \(round)", .ok)
+                        let value = try await client.ask("GET a\(index)")
+                        if value == .string("\(round)") { continue }
+                        try await eventually("a transaction has read \(round)", seconds: 5) {
+                            replaced.withLock { $0.contains(.list([.integer(Int64(index)), .string("\(round)")])) }
+                        }
+                    }
+                    if index == 1 { isRunning.withLock { $0 = false } }
+                    return
+                }
+                while isRunning.withLock({ $0 }) {
+                    let reply = try await client.transaction("GET a1", "GET a2", "SET a1 taken", "SET a2 taken")
+                    guard case .list(let values) = reply, values.count == 4, !values.contains(where: \.isError) else {
+                        Issue.record("\(reply)")
+                        return
+                    }
+                    replaced.withLock { $0 += [.list([.integer(1), values[0]]), .list([.integer(2), values[1]])] }
+                }
+            }
+        }
+    }
+
+    @Test func transactionReadsKeysAndTheirExpiry() async throws {
+        try await withPorts(3, options: .strict) { _, ports in
+            try await withClients(1, of: ports) { _, client async throws in
+                try await client.expect("SET a 1", .ok)
+                #expect(try await client.transaction("TTL a", "TTL b", "SET c 1") == .list([.integer(-1), .integer(-2), .ok]))
+                let reply = try await client.transaction("GET a", "SELECT 1", "SET a 2", "SELECT 0")
+                #expect(reply == .list([.string("1"), .ok, .ok, .ok]))
+                try await client.expect("EXISTS a b c", .integer(2))
+            }
+        }
+    }
+
+    @Test func changesAreRefusedBeforeAnythingIsWritten() async throws {
+        try await withPorts(3, options: .strict) { _, ports in
+            try await withClients(1, of: ports) { _, client async throws in
+                try await client.expect("MSET a 1 b 1", .ok)
+                for command in ["DEL a b", "RENAME a c", "MSETNX c 1 d 1", "WATCH a"] {
+                    #expect(try await client.ask(command).isError, "\(command)")
+                }
+                try await client.expect("UNWATCH", .ok)
+                #expect(try await client.transaction("SET a 2", "INCR b").isError)
+                try await client.expect("MGET a b c", .list([.string("1"), .string("1"), .null]))
+            }
+        }
+    }
+
+    @Test func commandsWorkWhileOnePeerIsUnreachable() async throws {
+        let keys = (0..<12).map { "k\($0)" }
+        try await withPorts(3, options: .strict) { peers, ports in
+            // The second peer still reaches the third, so it stays a member and keeps its keys.
+            peers[0].cutOff(from: [try #require(peers[2].address)])
+            peers[2].cutOff(from: [try #require(peers[0].address)])
+            try await withClients(1, of: ports) { _, client in
+                for key in keys { try await client.check(["SET \(key) 1": "+OK|", "GET \(key)": "$1|1|"]) }
+                try await client.expect("MSET " + keys.map { "\($0) 2" }.joined(separator: " "), .ok)
+                try await client.expect("MGET " + keys.joined(separator: " "), .list(keys.map { _ in .string("2") }))
+            }
+        }
+    }
+}
