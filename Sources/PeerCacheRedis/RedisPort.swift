@@ -103,7 +103,8 @@ public final class RedisPort: Service, Sendable {
     }
 
     /// Opens the port and answers clients. Returns after a graceful shutdown, or when its task is cancelled. During a graceful shutdown the
-    /// port answers the commands that have begun, for two seconds at most. Runs once.
+    /// port answers the commands that have begun, for two seconds at most. A command that is writing several keys by then gets up to ten
+    /// more seconds to finish. Runs once.
     ///
     /// - Throws: `.addressUnavailable` with the system's error; `.alreadyRunning`.
     public func run() async throws {
@@ -184,6 +185,7 @@ public final class RedisPort: Service, Sendable {
         while !connections.isEmpty, ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
             try? await Task.sleep(for: .milliseconds(5))
         }
+        await server.commits.close()
         tasks.stop()
         for connection in connections { connection.close(promise: nil) }
     }

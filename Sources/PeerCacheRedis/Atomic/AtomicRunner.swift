@@ -103,6 +103,8 @@ struct AtomicRunner {
         guard ClusterClock.monotonicNanoseconds < deadline + LockedKeys.commitNanosecondsMax else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }
+        guard server.commits.enter() else { return .error("TRYAGAIN the server is stopping") }
+        defer { server.commits.leave() }
         let changed = keys.filter { space.change(of: $0) != .keep }
         // Unchanged keys are released first, so that they do not delay a placement change that the writes may have to wait for.
         for (database, lock) in locks { lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes))) }

@@ -19,6 +19,7 @@ final class RedisServer: Sendable {
     let limits: ServerLimits
     private let password: [UInt8]?
     let scripts = ScriptCache()
+    let commits = CommitGate()
     #if Lua
     let luaStates = LuaStates()
     #endif

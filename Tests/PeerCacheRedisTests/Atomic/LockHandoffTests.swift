@@ -1,6 +1,8 @@
+import Logging
 import NIOCore
 import PeerCacheCore
 import PeerCacheTransport
+import ServiceLifecycle
 import Testing
 
 @testable import PeerCache
@@ -102,5 +104,22 @@ import Testing
         var sum = 0
         for case .bytes(let text) in values { sum += try #require(Int(String(buffer: text))) }
         #expect(sum == 0)
+    }
+
+    @Test func stoppingPortFinishesTheWritesOfADisconnectedClient() async throws {
+        let count = 2000
+        try await withPorts(2) { peers, ports in
+            let port = try RedisPort(peers[0], port: 0, databases: ["zero"]), cache = ByteCache(peers[0], "zero")
+            let services = ServiceGroup(services: [port], logger: Logger(label: "test"))
+            async let stopped: Void = services.run()
+            try await eventually("the port listens") { port.address != nil }
+            try await RespClient.connected(to: port.address) { client in
+                try await client.write(["MSET"] + (0..<count).flatMap { ["k\($0)", "1"] })
+                try await eventually("the writes have begun") { cache.core.counters.value(.sets) > 0 }
+            }
+            await services.triggerGracefulShutdown()
+            try await stopped
+            try await withClients(1, of: ports) { try await $1.expect("DBSIZE", .integer(Int64(count))) }
+        }
     }
 }

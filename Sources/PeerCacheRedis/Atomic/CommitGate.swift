@@ -1,0 +1,28 @@
+internal import PeerCacheCore
+internal import PeerCacheTransport
+
+/// Counts the atomic commands that are writing their keys. A stopping port waits for them, because cancelling one would leave a partial write.
+final class CommitGate: Sendable {
+    private static let waitNanosecondsMax: Int64 = 10_000_000_000
+
+    private let state = Lock((count: 0, isClosed: false))
+
+    /// Returns false if the port is stopping. Otherwise the caller must call ``leave()`` after its writes.
+    func enter() -> Bool {
+        state.withLock { state in
+            if !state.isClosed { state.count += 1 }
+            return !state.isClosed
+        }
+    }
+
+    func leave() { state.withLock { $0.count -= 1 } }
+
+    /// Refuses further commits, and waits for the running ones unless the task is cancelled.
+    func close() async {
+        state.withLock { $0.isClosed = true }
+        let deadline = ClusterClock.monotonicNanoseconds + Self.waitNanosecondsMax
+        while state.withLock({ $0.count > 0 }), ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
+            try? await Task.sleep(for: .milliseconds(5))
+        }
+    }
+}
