@@ -8,9 +8,10 @@ import Testing
 @Suite(.serialized) struct StrictAtomicityTests {
     @Test func plainWritesCannotLandInsideATransaction() async throws {
         try await withPorts(3, options: .strict) { _, ports in
-            let replaced = Lock<[Reply]>([]), isRunning = Lock(true)
+            let replaced = Lock<[Reply]>([]), writers = Lock(2)
             try await withClients(3, of: ports) { index, client in
                 guard index == 0 else {
+                    defer { writers.withLock { $0 -= 1 } }
                     // If a transaction overwrites a value without having read it, the next read finds neither value.
                     for round in 0..<40 {
                         try await client.expect("SET a\(index) \(round)", .ok)
@@ -20,10 +21,9 @@ import Testing
                             replaced.withLock { $0.contains(.list([.integer(Int64(index)), .string("\(round)")])) }
                         }
                     }
-                    if index == 1 { isRunning.withLock { $0 = false } }
                     return
                 }
-                while isRunning.withLock({ $0 }) {
+                while writers.withLock({ $0 > 0 }) {
                     let reply = try await client.transaction("GET a1", "GET a2", "SET a1 taken", "SET a2 taken")
                     guard case .list(let values) = reply, values.count == 4, !values.contains(where: \.isError) else {
                         Issue.record("\(reply)")
