@@ -62,7 +62,7 @@ final class LeaseKeeper: Sendable {
     /// Calls `handle` with the changes since the last call. The caller must hold the replicator's lock.
     func reportChanges(to handle: (ReplicaMachine.Input) -> Void) {
         let change = state.withLock { state in
-            // After a pause, the machine must hear of it before it handles anything else.
+            // The lease ticks here, so that the machine learns of a pause before it handles any other input.
             state.lease.tick(now: ClusterClock.monotonicNanoseconds)
             publish(state)
             return state.lease.pendingChange

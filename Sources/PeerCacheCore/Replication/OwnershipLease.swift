@@ -103,19 +103,14 @@ package struct OwnershipLease: Sendable {
 
     /// The machine was suspended. The monotonic clock was stopped meanwhile, so the earlier renewals prove nothing.
     package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
-        let me = me, suspension = min(max(0, suspension), .max / 4)
+        let me = me, suspension = min(max(0, suspension), .max / 8)
         members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
         tick(now: now)
     }
 
     package mutating func tick(now: Int64) {
         guard hasJoined else { return }
-        // The peer's own vote expires too. It can be a majority by itself, and the others stop waiting for it after `isolationTimeout`.
-        if let own = members[me], now >= own.renewedAt + duration {
-            generation += 1
-            resumedGeneration = generation
-        }
-        members[me] = Voter(renewedAt: now + isolationTimeout)
+        renewOwnVote(now: now)
         expiry = majorityRenewedAt + duration
         if now >= expiry, let lostAt = members.values.compactMap(\.lostAt).max(), now - lostAt >= isolationTimeout {
             members.removeAll { _, voter in voter.lostAt != nil }
@@ -129,6 +124,18 @@ package struct OwnershipLease: Sendable {
         isIsolated = false
         followView(now: now)
         expiry = majorityRenewedAt + duration
+    }
+
+    /// In a cluster of two, the peer with the lower id is a majority by itself. Its own vote has to expire then, because the other peer
+    /// stops waiting for it after `isolationTimeout`.
+    private mutating func renewOwnVote(now: Int64) {
+        if let own = members[me], now >= own.renewedAt + duration {
+            generation += 1
+            resumedGeneration = generation
+            // The machine would take the old status for a new isolation.
+            if status == .heldInIsolation { status = .held }
+        }
+        members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
     }
 
     private mutating func followView(now: Int64) {

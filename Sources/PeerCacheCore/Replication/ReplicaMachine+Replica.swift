@@ -11,28 +11,43 @@ extension ReplicaMachine {
     // MARK: On the replica
 
     /// Keeps the copies of these slots unchanged until their owners serve them.
-    ///
-    /// If this peer is about to discard entries, it first waits for the replicas that take its place. Otherwise the owner would have the
-    /// only copy for a while, and one crash would lose the slot.
     mutating func awaitOwner(of slots: [Slot], _ effects: inout [Effect]) {
         for slot in slots {
             enter(.awaitingOwner, slot, &effects)
-            var holders = 1
-            if let copy = states[slot].copy, copy.isComplete, !copy.isStale {
-                holders = copies.last { copy.rank < $0 && $0 <= states[slot].rank } ?? 1
-            }
-            poll(rank: max(0, placement.peerIndices(of: slot, copies: holders).count - 1), about: slot)
+            states[slot].hasAwaitedReplicas = false
+            poll(rank: 0, about: slot)
         }
     }
 
+    /// Keeps the entries that this peer no longer replicates until the replicas that take its place have copied the slot. Otherwise the
+    /// owner would have the only copy for a while, and one crash would lose the slot. The replicas are polled from the highest rank down.
+    ///
+    /// - Returns: Whether there is anything to wait for.
+    private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
+        guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
+        let rank = states[slot].rank, surplus = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
+        guard let fewest = surplus.first, let most = surplus.last else { return false }
+        // The copy gets no more writes. After a crash the replicas supply those, but not for a cache that has no replicas.
+        if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
+        (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
+        (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
+        poll(rank: placement.peerIndices(of: slot, copies: most).count - 1, about: slot)
+        return true
+    }
+
     private mutating func poll(rank: Int, about slot: Slot) {
+        stopPolling(about: slot)
         (states[slot].awaitedRank, states[slot].call) = (rank, nil)
         guard let member = awaitedMember(of: slot) else { return }
         if !polls.contains(member) { polls[member] = OwnerPoll() }
         polls.change(member) { $0.slots.insert(slot) }
     }
 
-    func awaitedMember(of slot: Slot) -> PeerID? {
+    mutating func stopPolling(about slot: Slot) {
+        if let member = awaitedMember(of: slot) { polls.change(member) { $0.slots.remove(slot) } }
+    }
+
+    private func awaitedMember(of slot: Slot) -> PeerID? {
         placement.peerIndices(of: slot, copies: states[slot].awaitedRank + 1).last.map { placement.members[Int($0)].id }
     }
 
@@ -56,10 +71,8 @@ extension ReplicaMachine {
         guard let report else { return }
         for slot in slots.slots where states[slot].call == id {
             if states[slot].awaitedRank > 0 {
-                guard report[slot]?.isCatchingUp != true else { continue }
-                polls.change(member) { $0.slots.remove(slot) }
-                poll(rank: states[slot].awaitedRank - 1, about: slot)
-            } else if let theirs = report[slot], theirs.isServing {
+                if report[slot]?.isCatchingUp != true { poll(rank: states[slot].awaitedRank - 1, about: slot) }
+            } else if let theirs = report[slot], theirs.isServing, !awaitReplicas(of: slot, &effects) {
                 follow(theirs, of: member, in: slot, isEmpty: isEmpty, &effects)
             }
         }

@@ -90,7 +90,8 @@ extension ReplicaMachine {
 
     /// Whether another member's copy may have writes that this owner lacks.
     private func isContested(_ slot: Slot, by other: SlotCopy?) -> Bool {
-        guard let other, let own = states[slot].copy, !other.isStale else { return false }
+        guard let other, let own = states[slot].copy else { return false }
+        if other.isStale { return other.origin > own.origin && !other.isEmpty }
         if other.origin != 0, other.origin != own.origin { return !other.isEmpty }
         return other.term > own.term || (other.isLastOwner && !other.isEmpty)
     }

@@ -129,7 +129,7 @@ package struct ReplicaMachine: Sendable {
             if let source = plan.steps.first?.source { sources.change(source) { $0.remove(slot) } }
             effects.append(.store(slot, .endReplacement))
         }
-        if states[slot].phase == .awaitingOwner, let member = awaitedMember(of: slot) { polls.change(member) { $0.slots.remove(slot) } }
+        if states[slot].phase == .awaitingOwner { stopPolling(about: slot) }
         (states[slot].phase, states[slot].plan, states[slot].call, states[slot].nextBucket) = (phase, nil, nil, 0)
         if phase != .takingOver { demanded.remove(slot) }
         let availability = states[slot].availability(maxCopies: maxCopies)

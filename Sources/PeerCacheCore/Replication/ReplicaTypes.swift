@@ -33,7 +33,7 @@ extension ReplicaMachine {
         case authority(OwnershipLease.Status)
         /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
         case answered(CallID, Answer)
-        /// This peer has been paused for longer than the other members wait before they continue in isolation.
+        /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
         case resumed
         /// Another member had declared this peer dead, so owners may have stopped replicating to it.
         case returned

@@ -16,7 +16,7 @@ package struct SlotCopy: Hashable, Sendable {
     package var isStale = false
     /// This peer was the owner during ``term``, and no more than one other peer can have taken over since.
     package var isLastOwner = false
-    /// This peer has been paused for so long that the other members may have continued in isolation.
+    /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
     package var isDormant = false
 
     // The remaining properties are only set in a ``SlotReport``.
@@ -68,6 +68,8 @@ struct SlotState: Sendable {
     var copy: SlotCopy?
     /// In the phase `awaitingOwner`, the rank of the member that is being polled.
     var awaitedRank = 0
+    /// In the phase `awaitingOwner`, whether the new replicas have been polled or are being polled.
+    var hasAwaitedReplicas = false
     /// The copy must be transferred again before it can be read, even if its term matches the owner's.
     var needsTransfer = false
     /// The transfers that are left, and the copy that results from them.

@@ -8,7 +8,7 @@ package enum PageMode: Hashable, Sendable {
     case merge(since: UInt64)
     /// The page comes from a copy that another group of peers has written since the reading.
     case mergeDiverged(since: UInt64)
-    /// The same for a stale copy. Its values may have been replaced, so only its removals are taken.
+    /// The page comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
     case mergeRemovals(since: UInt64)
 
     /// The source may leave out entries that are older than this reading.

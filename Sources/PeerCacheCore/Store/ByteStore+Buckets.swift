@@ -83,8 +83,8 @@ extension ByteStore {
     ) -> [UInt8]? {
         var page = PageBuilder()
         guard let (slots, next) = fill(&page, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
-        // They are read after the buckets, so that they cover what was dropped meanwhile. They do not cover values that were left out.
-        let watermarks = withExpired && page.hasFloors ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
+        // The caches' watermarks are read last, to cover entries that were dropped meanwhile. They do not cover omitted values.
+        let watermarks = withExpired && page.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
         return page.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
     }
 

@@ -49,7 +49,7 @@ extension ByteStore {
 
     /// Raises the floor of a bucket; nothing changes when it is as high already, or the slot is absent. Held entries stay, whatever their
     /// stamp. O(1). In stores below 8 MiB the neighbouring buckets of the slot rise with it.
-    /// - Parameter gathered: Returns the part of it that each cache has caused. If it is `nil`, `stamp` counts for all caches.
+    /// - Parameter gathered: Returns the watermark of each cache. If it is `nil`, `stamp` counts for all caches.
     package func raiseFloor(of bucket: BucketIndex, to stamp: Stamp, gathered: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.lock.withLock { shard in
             shard.slots.raiseFloor(bucket, to: stamp)

@@ -60,7 +60,7 @@ package struct PageBuilder: ~Copyable {
     }
 
     private(set) var bytes: [UInt8] = []
-    private(set) var hasFloors = false
+    private(set) var hasWatermarks = false
     private var entryCount = 0
     private var names: [[UInt8]] = []
     private var indices: [UInt16: UInt32] = [:]
@@ -115,7 +115,7 @@ package struct PageBuilder: ~Copyable {
         _ bucket: BucketIndex, floor: Stamp, gathered: [(cache: CacheIndex, floor: Stamp)] = [], name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
         guard !pieces.isEmpty || floor > .zero else { return }
-        hasFloors = hasFloors || floor > .zero
+        hasWatermarks = hasWatermarks || floor > .zero
         let floors = gathered.map { cache, floor in
             var message = empty(peercache__entry__init)
             message.cache = index(of: cache) { name(cache) }

@@ -15,6 +15,8 @@ struct MachineCluster {
     var calls: [Call] = []
     /// The pages that have been delivered.
     var pages: [(from: Int, to: Int, slots: [Slot], modes: [Slot: PageMode])] = []
+    /// The store changes that each peer has been told to make.
+    var changes: [(peer: Int, change: ReplicaMachine.StoreChange)] = []
     /// Calls to these peers stay in ``calls``.
     var unresponsive: Set<Int> = []
     /// These peers answer as a5176cb does, without a report.
@@ -46,6 +48,7 @@ struct MachineCluster {
 
     private mutating func carryOut(_ effects: [ReplicaMachine.Effect], at peer: Int) {
         for effect in effects {
+            if case .store(_, let change) = effect { changes.append((peer, change)) }
             if case .publish(let slot, let availability) = effect { availabilities[peer][slot.index] = availability }
             if case .call(let id, let question, let to) = effect, let to = ids.firstIndex(of: to) {
                 calls.append(Call(from: peer, to: to, id: id, question: question))

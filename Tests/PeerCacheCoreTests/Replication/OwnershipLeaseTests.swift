@@ -107,6 +107,13 @@ import Testing
         #expect(inputs.contains { if case .resumed = $0 { true } else { false } } == test.isNoticed)
     }
 
+    @Test func singleInstanceIsUnaffectedByPause() throws {
+        var lease = joined(1, of: 1)
+        lease.acknowledge(try #require(lease.pendingChange))
+        lease.discardRenewals(suspendedFor: 1_000 * Self.second, now: 1_000 * Self.second)
+        #expect(lease.pendingChange == nil && lease.validUntil > 1_000 * Self.second)
+    }
+
     @Test func largeClusterHasBoundedVoters() { #expect(joined(100, of: 100).voters.count == OwnershipLease.maxVoters) }
 
     @Test func suspensionEndsLease() {

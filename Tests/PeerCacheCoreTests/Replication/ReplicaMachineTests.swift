@@ -127,15 +127,16 @@ import Testing
         try cluster.place([0, 1])
         cluster.run(seconds: 2)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
-        #expect(cluster.pages.allSatisfy { $0.to == 0 }, "Nothing of the paused peer may replace a later write.")
+        #expect(!cluster.pages.contains { $0.to == 1 && $0.modes[ofOther] != nil }, "Nothing of the paused peer may replace a later write.")
         for slot in [ofPaused, ofOther] {
-            #expect(cluster.pages.contains { if case .replace = $0.modes[slot] { true } else { false } })
+            #expect(cluster.pages.contains { if $0.to == 0, case .replace = $0.modes[slot] { true } else { false } })
         }
     }
 
     @Test func displacedReplicaKeepsItsCopyUntilSuccessorHasCopiedSlot() throws {
-        var cluster = try settled(3, copies: [2])
-        let before = cluster.placement
+        var cluster = try settled(3, copies: [1, 2])
+        let before = cluster.placement, owned = cluster.slots(ownedBy: 2).count
+        cluster.changes = []
         try cluster.place([0, 1], leaving: [2])
         let kept = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
         let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
@@ -143,7 +144,8 @@ import Testing
         cluster.run(seconds: 2) { call in
             if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
         }
-        #expect(cluster.machines[2].owedCount >= kept && kept > 0)
+        #expect(cluster.machines[2].owedCount == kept + owned)
+        #expect(cluster.changes.count { $0 == (2, .release(rank: 1)) } == owned, "Caches without replicas would become stale.")
         cluster.run(seconds: 2)
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
     }

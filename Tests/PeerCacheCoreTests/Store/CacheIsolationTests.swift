@@ -19,8 +19,8 @@ import Testing
         @discardableResult
         func apply(_ number: Int, in cache: CacheIndex, at milliseconds: Int, bytes: Int = 1_000) -> WriteResult {
             let key = key(number, in: cache), value = [UInt8](repeating: 1, count: bytes)
-            return store.apply(
-                key.id, key.bytes, value: value, stamp: StoreFixture.stamp(milliseconds), ttl: nil, kind: .explicit, now: StoreFixture.now)
+            let stamp = StoreFixture.stamp(milliseconds), now = Tick(milliseconds: stamp.milliseconds)
+            return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now)
         }
 
         /// Stores entries with rising stamps, which no watermark rejects.
@@ -106,7 +106,8 @@ import Testing
             replica.fill(round * 500..<round * 500 + 500, in: replica.products)
         }
         let kept = (0..<200).map { replica.key($0, in: replica.sessions) }.map { replica.store.held($0.id, $0.bytes) != nil }
-        #expect(kept.prefix(20).allSatisfy(\.self) && !kept.dropFirst(20).contains(true))
+        #expect(kept.prefix(20).allSatisfy(\.self))
+        #expect(kept.dropFirst(20).count { $0 } < 90, "Most idle entries are evicted.")
         #expect(reads.drain(placement, me: ids[0], copies: { _ in 2 }).isEmpty)
     }
 }

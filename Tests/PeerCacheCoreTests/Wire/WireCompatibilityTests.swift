@@ -30,7 +30,7 @@ import WireSamples
         Ownership: since 1/9, slots 2/15
         CacheFloor: cache 1/15, clock 2/9, origin 3/7
         Pull: slots 1/6*, bucket 2/6, bucket_only 3/12
-        Page: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6
+        Page: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*
         Bucket: index 1/6, floor_clock 2/9, floor_origin 3/7, entries 4/16*, gathered 5/16*
         Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, legacy_tags 8/15, tagged_kind 9/6, \
         tags 60/15, hidden_value 61/15
