@@ -78,7 +78,8 @@ extension Command {
         let name = arguments.text(0).uppercased()
         guard arguments.has("HELP", at: 1), arguments.count == 2 else {
             throw CommandError(
-                "ERR unknown subcommand or wrong number of arguments for '\(arguments.text(1).prefix(128))'. Try \(name) HELP.")
+                "ERR unknown subcommand or wrong number of arguments for '\(String(arguments.text(1).unicodeScalars.prefix(128)))'. "
+                    + "Try \(name) HELP.")
         }
         return .list((["\(name) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"] + forms + ["HELP"]).map { .status($0) })
     }

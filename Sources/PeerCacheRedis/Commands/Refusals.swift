@@ -70,6 +70,6 @@ enum Refusals {
         for index in 1..<max(1, arguments.count) where shown.utf8.count < 128 {
             shown += "'\(arguments.withBytes(index) { String(decoding: $0.prefix(128 - shown.utf8.count), as: UTF8.self) })' "
         }
-        return CommandError("ERR unknown command '\(name.prefix(128))', with args beginning with: \(shown)")
+        return CommandError("ERR unknown command '\(String(name.unicodeScalars.prefix(128)))', with args beginning with: \(shown)")
     }
 }

@@ -136,13 +136,15 @@ extension Reply {
     }
 
     private static func read(_ bytes: inout ByteBuffer) -> Reply {
+        // The type is read as a byte, because in a string it would form one character with a combining mark that follows it.
+        guard let type = bytes.readInteger(as: UInt8.self) else { return .null }
         let view = bytes.readableBytesView
-        guard let end = view.firstIndex(of: 0x0D), let line = bytes.readString(length: end - view.startIndex) else { return .null }
+        guard let end = view.firstIndex(of: 0x0D), let text = bytes.readString(length: end - view.startIndex) else { return .null }
         bytes.moveReaderIndex(forwardBy: 2)
-        let text = line.dropFirst(), number = Int(text) ?? 0
-        switch line.first {
-        case "+": return .status(String(text))
-        case "-": return .error(String(text))
+        let number = Int(text) ?? 0
+        switch Unicode.Scalar(type) {
+        case "+": return .status(text)
+        case "-": return .error(text)
         case ":": return .integer(Int64(number))
         case "$":
             guard number >= 0, let value = bytes.readSlice(length: number) else { return .null }

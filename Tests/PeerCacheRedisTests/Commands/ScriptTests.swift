@@ -34,6 +34,14 @@ import Testing
         ])
     }
 
+    @Test func statusAndErrorMayBeginWithACombiningMark() async throws {
+        let text = "\u{301}9000000000000000000"
+        try await withMemoryPort { client async throws in
+            #expect(try await client.eval("return {ok = '\(text)'}") == .status(text))
+            #expect(try await client.eval("return {err = '\(text)'}") == .error(text))
+        }
+    }
+
     @Test func commands() async throws {
         try await check([
             "return redis.call('get', KEYS[1])": "$-1|", "return redis.call('set', KEYS[1], 5)": "+OK|",

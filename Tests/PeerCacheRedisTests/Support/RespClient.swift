@@ -120,7 +120,7 @@ final class RespClient {
             return nil
         }
         bytes.moveReaderIndex(forwardBy: 2)
-        let text = String(line.dropFirst()), number = Int(text) ?? 0
+        let text = String(line.unicodeScalars.dropFirst()), number = Int(text) ?? 0
         func items(_ count: Int) -> [Reply]? {
             var items: [Reply] = []
             for _ in 0..<count {
@@ -129,7 +129,7 @@ final class RespClient {
             }
             return items
         }
-        switch line.first {
+        switch line.unicodeScalars.first {
         case "+": return .status(text)
         case "-": return .error(text)
         case ":": return .integer(Int64(number))

@@ -1,0 +1,8 @@
+import Testing
+
+@Suite struct ErrorTextTests {
+    @Test(arguments: [[], ["CLIENT"]]) func unknownNameWithCombiningMarksIsTruncated(prefix: [String]) throws {
+        let reply = try Conversation().ask(prefix + ["x" + String(repeating: "\u{301}", count: 5000)])
+        #expect(reply.hasPrefix("-ERR unknown") && reply.utf8.count < 1000)
+    }
+}
