@@ -295,16 +295,21 @@ static void append(lua_State *lua, const void *bytes, size_t count) {
     }
 }
 
-static void append_head(lua_State *lua, char sign, long long number) {
-    // Each takes far more memory as a reply than here.
+/// Enforces the time limit and the limit on the number of values, each of which takes far more memory as a Swift reply than here.
+static void count_value(lua_State *lua) {
     if (++engine_of(lua)->values > values_max) fail_with(lua, "ERR the script returns more than there is room for");
     if (engine_of(lua)->values % 1024 == 0) peercache_script_check_time(lua);
+}
+
+static void append_head(lua_State *lua, char sign, long long number) {
+    count_value(lua);
     char line[32];
     append(lua, line, snprintf(line, sizeof line, "%c%lld\r\n", sign, number));
 }
 
 /// What ends a line becomes a space.
 static void append_line(lua_State *lua, char sign, int index) {
+    count_value(lua);
     size_t count;
     const char *text = lua_tolstring(lua, index, &count);
     append(lua, &sign, 1);

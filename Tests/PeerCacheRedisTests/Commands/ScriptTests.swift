@@ -42,6 +42,14 @@ import Testing
         }
     }
 
+    @Test(arguments: ["ok", "err"]) func statusesAndErrorsCountTowardsTheResultLimit(field: String) async throws {
+        let script = "local s, t, u = {\(field) = ''}, {}, {} for i = 1, 1000 do t[i] = s end for i = 1, 300 do u[i] = t end return u"
+        try await withMemoryPort { client in
+            let isRefused = try await client.eval(script).isError
+            #expect(isRefused)
+        }
+    }
+
     @Test func commands() async throws {
         try await check([
             "return redis.call('get', KEYS[1])": "$-1|", "return redis.call('set', KEYS[1], 5)": "+OK|",
