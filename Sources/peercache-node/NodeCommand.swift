@@ -158,7 +158,7 @@ struct NodeCommand: AsyncParsableCommand {
     func validate() throws {
         guard strayArguments.isEmpty else {
             throw ValidationError(
-                "An argument belongs to no option. Separate the items of a list with commas, not spaces, and give --hide-keys no value.")
+                "Unexpected argument. Separate the items of a list with commas, not spaces, and give --hide-keys no value.")
         }
     }
 

@@ -194,8 +194,8 @@ extension ClusterStatus {
                     "It has \(Figures.percent(Double(cache.bytes), of: Double(held))) of what is held. Of 100 values that it stores, fewer than 5 are "
                         + "read again, and others give way to them.",
                     toDo: hasOnlyRedisPeers
-                        ? "Give its keys a short expiry, and leave parts out of them that are new each time."
-                        : "Give it a `memoryMax`, and leave parts out of its keys that are new each time."))
+                        ? "Give its keys a short expiry, and avoid unique parts in keys."
+                        : "Give it a `memoryMax`, and avoid unique parts in keys."))
         }
         return found
     }

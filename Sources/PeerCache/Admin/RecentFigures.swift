@@ -156,7 +156,8 @@ final class RecentFigures: Sendable {
 
     private func hotKeys(_ core: LocalPeer, window: Double) -> [PeerStatus.HotKey] {
         let caches = core.cachesByIndex
-        // In balance, what halves every 30 s is what came in 43.3 s. A younger peer has counted only since it started.
+        // At a steady rate, a count with a half-life of 30 s equals the reads of 30 s / ln 2 = 43.3 s. A peer that started more recently
+        // has counted for a shorter time.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return core.metrics.hotKeys.top(20).compactMap { key, share, reads in
             guard let cache = caches[key.cache], !cache.keysAreSecret else { return nil }

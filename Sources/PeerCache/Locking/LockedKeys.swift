@@ -27,7 +27,7 @@ package struct LockedKeys: Sendable {
         package var readAt: Stamp
         /// The longest value that the key's owner accepts.
         package var valueBytesMax: Int
-        /// Nil in a strict cache.
+        /// The peer that granted the lock. It is nil in a strict cache, where several voters grant it.
         fileprivate var owner: PeerID?
     }
 
@@ -122,9 +122,9 @@ package struct LockedKeys: Sendable {
     }
 
     private mutating func acquire(_ keys: [HashedKey], at voters: VoterLocks) async throws {
-        for (holder, keys) in voters.groupedByHolder(keys, peer.table.routing) {
-            requested[holder] = Set(keys.map(\.bytes))
-            guard try await voters.acquire(keys, at: holder, lock) else { throw timedOut }
+        for (voter, keys) in voters.groupedByVoter(keys, peer.table.routing) {
+            requested[voter] = Set(keys.map(\.bytes))
+            guard try await voters.acquire(keys, at: voter, lock) else { throw timedOut }
         }
         for key in keys { entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: peer.valueBytesMax) }
     }
@@ -242,7 +242,7 @@ package struct LockedKeys: Sendable {
     }
 
     private func writeByQuorum(_ content: Content, to key: HashedKey) async throws {
-        defer { for (holder, keys) in requested where keys.contains(key.bytes) { release([key], at: holder) } }
+        defer { for (voter, keys) in requested where keys.contains(key.bytes) { release([key], at: voter) } }
         guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else {
             throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key expired before the key was written")
         }

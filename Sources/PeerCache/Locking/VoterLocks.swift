@@ -6,10 +6,10 @@ internal import PeerCacheTransport
 /// A key is locked at every reachable voter. Any read or write quorum overlaps any write quorum, so two conflicting commands meet at one
 /// voter at least, even if another one is down or has just been replaced. The locks carry no data, and the quorum protocol ignores them.
 struct VoterLocks: Sendable {
-    /// With fewer lock holders, two simultaneous joins could replace all of them.
-    private static let holdersMin = 3
-    /// Longer than the lease of an ordinary transaction.
-    private static let readPatience = Patience(.seconds(6))
+    /// A key is locked at this many peers or more, because two simultaneous joins could otherwise replace all of them.
+    private static let votersMin = 3
+    /// A read waits this long for a voter, which is longer than the lease of an ordinary transaction.
+    private static let readTimeout = Patience(.seconds(6))
 
     let cache: UntypedCache
     let scheme: QuorumScheme
@@ -21,35 +21,35 @@ struct VoterLocks: Sendable {
         (self.cache, self.scheme) = (cache, scheme)
     }
 
-    private func holders(of key: HashedKey, _ routing: Routing) -> [PeerID] {
-        routing.holders(key.hash, copies: max(scheme.copies, Self.holdersMin))
+    private func voters(of key: HashedKey, _ routing: Routing) -> [PeerID] {
+        routing.holders(key.hash, copies: max(scheme.copies, Self.votersMin))
     }
 
     /// Groups keys by the peers that hold their locks. Peers and keys are in lock order.
-    func groupedByHolder(_ keys: [HashedKey], _ routing: Routing) -> [(holder: PeerID, keys: [HashedKey])] {
+    func groupedByVoter(_ keys: [HashedKey], _ routing: Routing) -> [(voter: PeerID, keys: [HashedKey])] {
         var groups: [PeerID: [HashedKey]] = [:]
         for key in keys.sorted(by: { $0.bytes.lexicographicallyPrecedes($1.bytes) }) {
-            for holder in holders(of: key, routing) { groups[holder, default: []].append(key) }
+            for voter in voters(of: key, routing) { groups[voter, default: []].append(key) }
         }
         return groups.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
     /// Locks keys at one peer. It skips a peer that is unreachable, is starting or stopping, or runs a version without these locks.
     /// - Returns: false if the lock's deadline has passed.
-    func acquire(_ keys: [HashedKey], at holder: PeerID, _ lock: KeyLock) async throws -> Bool {
-        if holder == peer.me { return await cache.updateQueue.acquire(keys, lock) }
+    func acquire(_ keys: [HashedKey], at voter: PeerID, _ lock: KeyLock) async throws -> Bool {
+        if voter == peer.me { return await cache.updateQueue.acquire(keys, lock) }
         for batch in KeyBatch.all(of: keys) {
             let wait = lock.deadline - ClusterClock.monotonicNanoseconds
             guard wait > 0 else { return false }
-            let patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
-            let answer = await cache.call(holder, .lock, value: batch.encoded, patience: patience, leavesSilent: true) {
+            let timeout = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+            let answer = await cache.call(voter, .lock, value: batch.encoded, patience: timeout, leavesSilent: true) {
                 ($0.turn, $0.ttlMilliseconds, $0.scheme) = (lock.token, UInt64(wait / 1_000_000), scheme.code)
                 if lock.isReadOnly { $0.flags.formUnion(.readOnly) }
             }
             switch answer.map(\.status) {
             case .success(.ok): continue
             case .success(.timedOut): return false
-            case .success(.overloaded), .failure(.overloaded): throw cache.tooMuch(for: holder)
+            case .success(.overloaded), .failure(.overloaded): throw cache.tooMuch(for: voter)
             case .failure(.cancelled): throw CancellationError()
             case .success, .failure: return ClusterClock.monotonicNanoseconds < lock.deadline
             }
@@ -63,10 +63,10 @@ struct VoterLocks: Sendable {
     func waitToRead(_ keys: [HashedKey]) async {
         let routing = peer.table.routing
         var missingAnswers: [[UInt8]: Int] = [:]
-        for key in keys { missingAnswers[key.bytes] = max(holders(of: key, routing).count / 2 + 1, scheme.readFrom) }
+        for key in keys { missingAnswers[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }
         await withTaskGroup(of: [HashedKey].self) { group in
-            for (holder, keys) in groupedByHolder(keys, routing) {
-                for batch in KeyBatch.all(of: keys) { group.addTask { await waitToRead(batch, at: holder) ? batch.keys : [] } }
+            for (voter, keys) in groupedByVoter(keys, routing) {
+                for batch in KeyBatch.all(of: keys) { group.addTask { await waitToRead(batch, at: voter) ? batch.keys : [] } }
             }
             for await answered in group {
                 for key in answered { missingAnswers[key.bytes]? -= 1 }
@@ -77,12 +77,12 @@ struct VoterLocks: Sendable {
     }
 
     /// Returns false if the peer has not answered.
-    private func waitToRead(_ batch: KeyBatch, at holder: PeerID) async -> Bool {
-        if holder == peer.me {
+    private func waitToRead(_ batch: KeyBatch, at voter: PeerID) async -> Bool {
+        if voter == peer.me {
             for key in batch.keys { await cache.updateQueue.waitToRead(key.bytes) }
             return true
         }
-        let answer = await cache.call(holder, .lock, value: batch.encoded, patience: Self.readPatience, leavesSilent: true) {
+        let answer = await cache.call(voter, .lock, value: batch.encoded, patience: Self.readTimeout, leavesSilent: true) {
             $0.scheme = scheme.code
         }
         return (try? answer.get())?.status == .ok
