@@ -61,7 +61,8 @@ struct VoterLocks: Sendable {
     ///
     /// A transaction holds its locks at all reachable voters, so a majority of the answers is enough, and a stalled voter causes no delay.
     func waitToRead(_ keys: [HashedKey]) async {
-        let routing = peer.table.routing
+        // A repeated key would count the answer of one voter twice.
+        let keys = Set(keys.map(\.bytes)).map(cache.key), routing = peer.table.routing
         var missingAnswers: [[UInt8]: Int] = [:]
         for key in keys { missingAnswers[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }
         await withTaskGroup(of: [HashedKey].self) { group in

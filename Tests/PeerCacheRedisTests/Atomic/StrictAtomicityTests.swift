@@ -1,14 +1,15 @@
-import PeerCache
 import PeerCacheCore
+import PeerCacheTransport
 import Testing
 
+@testable import PeerCache
 @testable import PeerCacheRedis
 
 /// Commands on strict caches, whose keys are locked at their voters.
 @Suite(.serialized) struct StrictAtomicityTests {
     @Test func plainWritesCannotLandInsideATransaction() async throws {
         try await withPorts(3, options: .strict) { _, ports in
-            let replaced = Lock<[Reply]>([]), writers = Lock(2)
+            let replaced = Lock<[PeerCacheRedis.Reply]>([]), writers = Lock(2)
             try await withClients(3, of: ports) { index, client in
                 guard index == 0 else {
                     defer { writers.withLock { $0 -= 1 } }
@@ -71,6 +72,25 @@ import Testing
                 for key in keys { try await client.check(["SET \(key) 1": "+OK|", "GET \(key)": "$1|1|"]) }
                 try await client.expect("MSET " + keys.map { "\($0) 2" }.joined(separator: " "), .ok)
                 try await client.expect("MGET " + keys.joined(separator: " "), .list(keys.map { _ in .string("2") }))
+            }
+        }
+    }
+
+    @Test func readOfARepeatedKeyWaitsForAMajorityOfVoters() async throws {
+        try await withPorts(3, options: .strict) { peers, _ in
+            let key = Array("k".utf8), isReleased = Lock(false), queues = peers.dropFirst().map { ByteCache($0, "zero").core.updateQueue }
+            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 60_000_000_000)
+            for queue in queues { #expect(await queue.acquire(key, lock)) }
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask { @Sendable in
+                    try await ByteCache(peers[0], "zero").waitToRead([key, key])
+                    #expect(isReleased.withLock { $0 })
+                }
+                // The pause gives the read time to return too early.
+                try await Task.sleep(for: .milliseconds(200))
+                isReleased.withLock { $0 = true }
+                for queue in queues { queue.end(key, lock.token) }
+                try await group.waitForAll()
             }
         }
     }
