@@ -4,7 +4,8 @@ internal import PeerCacheTransport
 
 /// Runs an ``AtomicCommand`` so that no other client of the port, on any peer, sees or changes its keys in between.
 ///
-/// A command on one key is a compare-and-set at the key's owner. Any other command locks its keys, runs, and writes.
+/// A command on one key is a compare-and-set at the key's owner, unless the cache is strict. Any other command locks its keys, runs, and
+/// writes.
 struct AtomicRunner {
     private typealias Interruption = AtomicCommand.Interruption
 
@@ -26,7 +27,8 @@ struct AtomicRunner {
         for _ in 0...Self.undeclaredKeysMax {
             do {
                 guard let key = keys.first else { return try evaluate([:]).reply }
-                return keys.count == 1 && command.watched == nil ? try await compareAndSet(key) : try await runLocked(keys)
+                let needsNoLock = keys.count == 1 && command.watched == nil && !server.store(key.database).isStrict
+                return needsNoLock ? try await compareAndSet(key) : try await runLocked(keys)
             } catch Interruption.missing(let key) {
                 keys.insert(key)
             } catch Interruption.aborted(let reply) {

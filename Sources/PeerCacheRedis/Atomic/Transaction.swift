@@ -66,8 +66,12 @@ struct Transaction: Sendable {
     /// Returns the list of the replies to the commands that use keys, or the reply to `EXEC` if the transaction failed.
     private func runKeyCommands(_ server: RedisServer) async -> Reply {
         let steps = steps, isPlain = watched == nil && !parts.contains(where: \.isAtomic)
-        // The steps of one key are one atomic change without a lock.
-        if isPlain, steps.allSatisfy({ $0.key == steps[0].key }) { return await runPlans(server) }
+        // The steps of one key are one atomic change without a lock. A strict cache can do that only for reads or for a single step.
+        if isPlain, steps.allSatisfy({ $0.key == steps[0].key }),
+            steps.count <= 1 || steps.allSatisfy(\.operation.isRead) || !server.store(steps[0].key.database).isStrict
+        {
+            return await runPlans(server)
+        }
         let commands = parts.compactMap { part -> AtomicCommand? in
             switch part {
             case .keys(let plan, let database): AtomicCommand(plan, database: database)

@@ -94,4 +94,15 @@ import Testing
             }
         }
     }
+
+    @Test func severalPlainStepsMayUseOneKey() async throws {
+        try await withPorts(3, options: .strict) { _, ports in
+            try await withClients(1, of: ports) { _, client async throws in
+                #expect(try await client.transaction("SET k 1", "GET k") == .list([.ok, .string("1")]))
+                try await client.expect("MSET a 1 a 2", .ok)
+                #expect(try await client.transaction("SET k 2", "INCR k").isError)
+                try await client.expect("MGET k a", .list([.string("1"), .string("2")]))
+            }
+        }
+    }
 }
