@@ -15,6 +15,8 @@ extension RequestServer {
         let keys = wireKeys.map { cache.key(Array($0)) }
         switch request.wire.kind {
         case .unlock:
+            // The task of an earlier lock request may not have reached these keys yet, and nothing would release them afterwards.
+            cache.updateQueue.abortRequests(of: token)
             for key in keys { cache.updateQueue.end(key.bytes, token) }
             reply.send(.ok)
         case .validate: reply.send(keys.allSatisfy { cache.owner.isUnchanged($0, since: request.wire.guardStamp) } ? .ok : .overtaken)
@@ -30,7 +32,7 @@ extension RequestServer {
             deadline: ClusterClock.monotonicNanoseconds + wait, connection: request.connection)
         guard cache.votes == nil else { return lockAsVoter(keys, lock, request) }
         cache.counters.add(.served, UInt64(keys.count))
-        start(reply) { [peer] in
+        startLocking(request) { [peer] in
             let looks = await cache.owner.lock(keys, with: lock.token == 0 ? nil : lock) {
                 withValues ? min($0.readableBytes, LockReply.inlineBytesMax) : 0
             }
@@ -39,11 +41,22 @@ extension RequestServer {
         }
     }
 
+    /// Runs `body` in a task, and registers the request first so that a later `unlock` can abort it.
+    private func startLocking(_ request: CacheRequest, _ body: @escaping @Sendable () async -> Void) {
+        let queue = request.cache.updateQueue, token = request.wire.turn
+        queue.beginRequest(of: token)
+        let isStarted = start(request.reply) {
+            await body()
+            queue.endRequest(of: token)
+        }
+        if !isStarted { queue.endRequest(of: token) }
+    }
+
     /// Answers ``VoterLocks``, whatever this peer's placement is. Without a token, the caller only waits until it may read the keys.
     private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
         let queue = request.cache.updateQueue, reply = request.reply
         guard lock.token == 0 else {
-            start(reply) { reply.send(await queue.acquire(keys, lock) ? .ok : .timedOut) }
+            startLocking(request) { reply.send(await queue.acquire(keys, lock) ? .ok : .timedOut) }
             return
         }
         let locked = keys.map(\.bytes).filter(queue.blocksRead)

@@ -25,7 +25,13 @@ final class UpdateQueue: Sendable {
         var since: Int64
         var waiting: [Waiter] = []
     }
+    /// The lock requests of one transaction that are being served.
+    private struct Requests {
+        var count = 0
+        var isAborted = false
+    }
     private struct State {
+        var requests: [UInt64: Requests] = [:]
         var queues: [[UInt8]: Queue] = [:]
         var lastTurn: UInt64 = 0
         var lockCount = 0
@@ -85,6 +91,19 @@ final class UpdateQueue: Sendable {
     /// Waits for the key's lock, which ``end(_:_:)`` releases. Returns false if the lock's deadline passes first.
     func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool { await enqueue(key, lock: lock, createsQueue: true) != 0 }
 
+    /// Registers a lock request that a task will serve, so that ``abortRequests(of:)`` can stop it. Balance it with ``endRequest(of:)``.
+    func beginRequest(of token: UInt64) { state.withLock { $0.requests[token, default: Requests()].count += 1 } }
+
+    func endRequest(of token: UInt64) {
+        state.withLock { state in
+            state.requests[token]?.count -= 1
+            if state.requests[token]?.count == 0 { state.requests[token] = nil }
+        }
+    }
+
+    /// Refuses further locks to the registered requests of a transaction.
+    func abortRequests(of token: UInt64) { state.withLock { $0.requests[token]?.isAborted = true } }
+
     private func lock(of key: [UInt8]) -> KeyLock? { hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil }
 
     func isLocked(_ key: [UInt8], by turn: UInt64?) -> Bool { turn != nil && lock(of: key)?.token == turn }
@@ -143,6 +162,7 @@ final class UpdateQueue: Sendable {
             let granted: UInt64? = update { state in
                 let current = state.queues[key]?.holder
                 guard current != nil || createsQueue, !state.isStopped else { return 0 }
+                if let lock, state.requests[lock.token]?.isAborted == true { return 0 }
                 // A transaction repeats its request if the reply was lost.
                 if let lock, current?.turn == lock.token { return lock.token }
                 state.lastTurn += 1

@@ -1,9 +1,9 @@
 import NIOCore
-import PeerCache
 import PeerCacheCore
 import PeerCacheTransport
 import Testing
 
+@testable import PeerCache
 @testable import PeerCacheRedis
 
 /// Locks whose holder stalls or disappears. There are enough keys for both peers to own some.
@@ -58,6 +58,39 @@ import Testing
             _ = try await lock(on: peers[0], within: .seconds(50))
             peers[0].kill()
             try await lock(on: peers[1], within: .seconds(20)).release()
+        }
+    }
+
+    @Test func unlockAbortsALockRequestThatIsStillBeingServed() async throws {
+        try await withPorts(2) { peers, _ in
+            let cache = ByteCache(peers[0], "zero").core, owner = ByteCache(peers[1], "zero").core
+            let owned = keys.map(cache.key).filter { cache.peer.table.routing.owner($0.hash) == owner.peer.me }
+            try #require(owned.count >= 3)
+            let connection = try #require(cache.peer.directory.connection(to: owner.peer.me)), token = KeyLock.makeToken()
+            func post(isLock: Bool, _ keys: ArraySlice<HashedKey>) {
+                let batch = KeyBatch(prefixOf: keys)
+                connection.post { id, frames in
+                    batch.encoded.withUnsafeBytes { value in
+                        cache.withRequest(isLock ? .lock : .unlock, about: []) { request in
+                            (request.id, request.turn, request.value) = (id, token, value)
+                            if isLock { request.ttlMilliseconds = 60_000 }
+                            frames.append(request)
+                        }
+                    }
+                }
+            }
+            // The request locks the first key and waits for the second. It reaches the others only after their unlock.
+            let queue = owner.updateQueue, deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
+            let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
+            #expect(await queue.acquire(owned[1].bytes, blocker))
+            post(isLock: true, owned[...])
+            try await eventually("the first key is locked") { queue.isLocked(owned[0].bytes, by: token) }
+            post(isLock: false, owned.dropFirst(2) + [owned[0]])
+            try await eventually("the first key is released") { queue.isFree(owned[0].bytes) }
+            queue.end(owned[1].bytes, blocker.token)
+            // The pause gives the request time to lock the other keys.
+            try await Task.sleep(for: .milliseconds(200))
+            #expect(owned.dropFirst(2).allSatisfy { queue.isFree($0.bytes) })
         }
     }
 }
