@@ -216,20 +216,34 @@ package struct LockedKeys: Sendable {
     // MARK: Writing
 
     /// Writes a locked key and releases its lock.
-    ///
-    /// The lock is lost if its owner fails or the lease expires. The write then succeeds only if no other write has come between. A strict
-    /// cache cannot check that, so its write fails once the lease has expired.
     /// - Parameter isOverwrite: whether the new value is independent of the old one.
-    /// - Throws: `.indeterminate` if one has, or the errors of any write.
-    package func write(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws {
-        guard var entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else { return }
-        let key = cache.key(bytes)
-        guard let owner = entry.owner else { return try await writeByQuorum(content, to: key) }
-        if isOverwrite, kept.isEmpty { entry.version = Look.overwriteGuard }
-        if try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner) {
-            return cache.counters.add(content.isRemoval ? .removes : .sets)
+    /// - Returns: false if the owner has not acknowledged the write, for example because it has failed or the lock has expired. The caller
+    ///   then calls ``writeWithoutLock(_:to:)``.
+    /// - Throws: `.indeterminate` if the lock of a strict cache has expired, or the errors of any write.
+    package func writeIfLocked(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws -> Bool {
+        guard var entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else {
+            return true
         }
-        release([key], at: owner)
+        let key = cache.key(bytes)
+        guard let owner = entry.owner else {
+            try await writeByQuorum(content, to: key)
+            return true
+        }
+        if isOverwrite, kept.isEmpty { entry.version = Look.overwriteGuard }
+        guard try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner) else {
+            release([key], at: owner)
+            return false
+        }
+        cache.counters.add(content.isRemoval ? .removes : .sets)
+        return true
+    }
+
+    /// Writes a key whose lock was lost, as a compare-and-set.
+    ///
+    /// This can wait for a takeover, which waits for the locks at other peers. So call it only after writing all keys that are still locked.
+    /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
+    package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
+        guard let entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else { return }
         let isWritten = try await cache.change(bytes) { found -> (Change, Bool) in
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
             if found?.stamp == entry.held?.stamp { return (.write(content, keeps: kept), true) }

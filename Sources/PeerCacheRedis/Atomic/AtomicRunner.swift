@@ -120,14 +120,30 @@ struct AtomicRunner {
     }
 
     /// Writes all keys, even after one has failed, and returns the first error.
+    ///
+    /// Writes to strict caches and writes whose lock was lost can wait for a placement change, which waits for the locks of the other keys.
+    /// They come last, because they could otherwise occupy all write slots while those keys are still locked.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
+        let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
+        let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in
+            let isOverwrite = space.states[key]?.isOverwritten == true
+            let isWritten = try await locks[key.database]?.writeIfLocked(space.change(of: key), to: key.bytes, isOverwrite: isOverwrite)
+            if isWritten == false { lost.withLock { $0.append(key) } }
+        }
+        let fallbackError = await forEach(lost.withLock { $0 }) { key in
+            try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
+        }
+        return lockedError ?? fallbackError
+    }
+
+    /// Starts `write` for each key in order, a limited number at a time, and returns the first error.
+    private func forEach(_ keys: [DatabaseKey], _ write: @escaping @Sendable (DatabaseKey) async throws -> Void) async -> (any Error)? {
         await withTaskGroup(of: (any Error)?.self) { group in
             var firstError: (any Error)?
             for (index, key) in keys.enumerated() {
                 if index >= Self.concurrentWritesMax, let error = await group.next() { firstError = firstError ?? error }
-                let lock = locks[key.database], change = space.change(of: key), isOverwrite = space.states[key]?.isOverwritten == true
                 group.addTask {
-                    do { try await lock?.write(change, to: key.bytes, isOverwrite: isOverwrite) } catch { return error }
+                    do { try await write(key) } catch { return error }
                     return nil
                 }
             }

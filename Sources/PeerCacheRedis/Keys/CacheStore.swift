@@ -107,10 +107,16 @@ private struct CacheLocks: KeyLocks {
         return LockedEntry(held: held, version: entry.version, valueBytesMax: entry.valueBytesMax)
     }
 
-    func write(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws {
-        let hasDefaultTTL = self[key].held?.hasDefaultTTL ?? false
-        let translated = expiry.change(change, of: keys.entries[key]?.held, hasDefaultTTL: hasDefaultTTL)
-        try await keys.write(translated, to: key, isOverwrite: isOverwrite)
+    func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
+        try await keys.writeIfLocked(translate(change, of: key), to: key, isOverwrite: isOverwrite)
+    }
+
+    func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws {
+        try await keys.writeWithoutLock(translate(change, of: key), to: key)
+    }
+
+    private func translate(_ change: KeyChange, of key: [UInt8]) -> ByteCache.Change {
+        expiry.change(change, of: keys.entries[key]?.held, hasDefaultTTL: self[key].held?.hasDefaultTTL ?? false)
     }
 
     func release(except kept: Set<[UInt8]>) { keys.release(except: kept) }

@@ -45,7 +45,10 @@ protocol KeyLocks: Sendable {
     subscript(key: [UInt8]) -> LockedEntry { get }
     /// Writes a key and releases its lock.
     /// - Parameter isOverwrite: whether a plain `SET` has replaced the value. Other regions then drop theirs.
-    func write(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws
+    /// - Returns: false if the lock was lost, so that ``writeWithoutLock(_:to:)`` is needed.
+    func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool
+    /// Writes a key whose lock was lost, and throws if the key has changed since it was locked.
+    func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
     /// Releases the locks, except those that will be released by writes.
     func release(except kept: Set<[UInt8]>)
 }

@@ -93,4 +93,15 @@ import Testing
             #expect(owned.dropFirst(2).allSatisfy { queue.isFree($0.bytes) })
         }
     }
+
+    @Test func keysThatLostTheirLockAreWrittenLast() async throws {
+        let store = MemoryStore(isOwner: false), locked = (0..<100).map { "k\($0)" }, lost = (0..<100).map { "lost\($0)" }
+        try await withMemoryPort(RedisServer(databases: [.init(name: "0", store: store)], password: nil)) { client in
+            try await client.expect("MSET " + (lost + locked).map { "\($0) 1" }.joined(separator: " "), .ok)
+        }
+        var stamps: [Stamp] = []
+        for name in locked + lost { stamps.append(try #require(try await store.get(Array(name.utf8))).stamp) }
+        let lastLocked = try #require(stamps.prefix(locked.count).max())
+        #expect(stamps.suffix(lost.count).allSatisfy { $0 > lastLocked })
+    }
 }

@@ -107,7 +107,13 @@ final class MemoryStore: KeyStore {
         subscript(key: [UInt8]) -> LockedEntry {
             LockedEntry(held: values[key], valueBytesMax: store.valueBytesMax.load(ordering: .relaxed))
         }
-        func write(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws {
+        /// The locks of keys that begin with `lost` are always lost.
+        func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
+            if key.starts(with: "lost".utf8) { return false }
+            try await store.change(key) { _ in (change, ()) }
+            return true
+        }
+        func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws {
             try await store.change(key) { _ in (change, ()) }
         }
         func release(except kept: Set<[UInt8]>) {}
