@@ -47,7 +47,16 @@ package struct LockedKeys: Sendable {
     private let lock: KeyLock
     /// The keys that each peer may have locked, including those of requests that got no reply.
     private var requested: [PeerID: Set<[UInt8]>] = [:]
+    /// The monotonic time and the cluster's time before the first lock was requested.
+    private let began: (nanoseconds: Int64, stamp: Stamp)
     private var peer: LocalPeer { cache.peer }
+
+    /// Whether a ``PlacementGate`` may have expired a lock early. The values may then not be a snapshot, so the caller must not use them.
+    package var mayHaveExpiredEarly: Bool {
+        guard lock.token != 0, cache.votes == nil else { return false }
+        let gate = peer.placementGate, timeout = gate.timeouts.withLock { $0.idle }
+        return ClusterClock.monotonicNanoseconds - began.nanoseconds >= timeout && gate.hasChanged(since: began.stamp)
+    }
 
     // MARK: Locking
 
@@ -62,6 +71,7 @@ package struct LockedKeys: Sendable {
     /// Returns nil, with no key locked, if an owner does not support locks.
     init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
         self.cache = cache
+        began = (ClusterClock.monotonicNanoseconds, Stamp(clock: cache.peer.clock.reading(), origin: 0))
         lock = KeyLock(token: mode == .unlocked ? 0 : KeyLock.makeToken(), isReadOnly: mode != .write, deadline: deadline)
         var isComplete = true
         do {
@@ -70,6 +80,7 @@ package struct LockedKeys: Sendable {
                 if let valueBytesMax { try await readByQuorum(keys, valueBytesMax: valueBytesMax) }
             } else {
                 isComplete = try await acquire(keys, valueBytesMax: valueBytesMax)
+                if isComplete, mayHaveExpiredEarly { throw Refused() }
             }
         } catch {
             release()

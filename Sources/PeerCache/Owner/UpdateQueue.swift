@@ -51,6 +51,11 @@ final class UpdateQueue: Sendable {
     /// Like ``hasLocks``, but ordered with the granting of locks on other threads.
     var hasLocksExactly: Bool { state.withLock { $0.lockCount > 0 } }
 
+    /// The locked keys, each with the token of its transaction.
+    var locks: [(key: [UInt8], token: UInt64)] {
+        state.withLock { $0.queues.compactMap { key, queue in queue.holder.lock.map { (key: key, token: $0.token) } } }
+    }
+
     /// Whether the key has neither a turn nor a lock.
     func isFree(_ key: [UInt8]) -> Bool { isIdle || state.withLock { $0.queues[key] == nil } }
 

@@ -102,7 +102,8 @@ struct AtomicRunner {
             }
         }
         let (reply, space) = try evaluate(states)
-        guard ClusterClock.monotonicNanoseconds < deadline + LockedKeys.commitNanosecondsMax else {
+        let isLate = ClusterClock.monotonicNanoseconds >= deadline + LockedKeys.commitNanosecondsMax
+        guard !isLate, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }
         guard server.commits.enter() else { return .error("TRYAGAIN the server is stopping") }

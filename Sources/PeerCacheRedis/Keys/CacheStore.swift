@@ -101,6 +101,8 @@ private struct CacheLocks: KeyLocks {
     let keys: LockedKeys
     let expiry: ExpiryPolicy
 
+    var mayHaveExpiredEarly: Bool { keys.mayHaveExpiredEarly }
+
     subscript(key: [UInt8]) -> LockedEntry {
         guard let entry = keys.entries[key] else { return LockedEntry() }
         let held = entry.held.map { expiry.value($0, readAt: entry.readAt) }

@@ -43,6 +43,8 @@ struct LockedEntry: Sendable {
 /// Keys of one cache that are locked.
 protocol KeyLocks: Sendable {
     subscript(key: [UInt8]) -> LockedEntry { get }
+    /// Whether a placement change may have ended a lock before its lease.
+    var mayHaveExpiredEarly: Bool { get }
     /// Writes a key and releases its lock.
     /// - Parameter isOverwrite: whether a plain `SET` has replaced the value. Other regions then drop theirs.
     /// - Returns: false if the lock was lost, so that ``writeWithoutLock(_:to:)`` is needed.

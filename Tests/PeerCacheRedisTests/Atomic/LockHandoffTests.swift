@@ -34,6 +34,7 @@ import Testing
     @Test(arguments: Change.allCases, [false, true]) func keysStayLockedUntilTheyAreWritten(change: Change, isStrict: Bool) async throws {
         let options = isStrict ? CacheOptions.strict : .init(), keys = names.map { Array($0.utf8) }
         try await withPorts(3, options: options, configure: bePatient) { peers, ports in
+            for peer in peers { peer.core.placementGate.timeouts.withLock { $0 = .init(idle: .max, total: .max) } }
             let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000, cache = ByteCache(peers[0], "zero")
             let locked = try #require(
                 try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
@@ -52,6 +53,28 @@ import Testing
                 try await Task.sleep(for: .milliseconds(500))
                 for key in keys.dropFirst() { try await locked.write(value, to: key) }
                 try await group.waitForAll()
+            }
+        }
+    }
+
+    /// Each case disables one of the two timeouts. The lease outlasts the wait for the join.
+    @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
+        try await withPorts(3, configure: bePatient) { peers, ports in
+            for peer in peers {
+                peer.core.placementGate.timeouts.withLock { $0 = usesTotalTimeout ? .init(idle: .max, total: 1) : .init(total: .max) }
+            }
+            let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000, keys = names.map { Array($0.utf8) }
+            let cache = ByteCache(peers[0], "zero")
+            let locked = try #require(
+                try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
+            #expect(!locked.mayHaveExpiredEarly)
+            try await perform(.join, peers, .init()) {
+                try await eventually("the locks have expired") { peers.allSatisfy { !ByteCache($0, "zero").core.updateQueue.hasLocks } }
+                if !usesTotalTimeout { #expect(locked.mayHaveExpiredEarly) }
+                for key in keys { try await locked.write(.store(ByteBuffer(string: "new"), ttl: nil), to: key) }
+                try await withClients(1, of: ports) { _, client in
+                    for name in names { try await client.expect("GET \(name)", .string("new")) }
+                }
             }
         }
     }

@@ -103,6 +103,7 @@ final class MemoryStore: KeyStore {
     private struct Snapshot: KeyLocks {
         let store: MemoryStore
         let values: [[UInt8]: HeldValue]
+        let mayHaveExpiredEarly = false
 
         subscript(key: [UInt8]) -> LockedEntry {
             LockedEntry(held: values[key], valueBytesMax: store.valueBytesMax.load(ordering: .relaxed))
