@@ -8,7 +8,7 @@ func cacheConfiguration() throws -> CachePeerConfiguration {
     if environment.get("CACHE_PEERS") == nil { return .development() }
     #endif
     var configuration = CachePeerConfiguration(cluster: "shop")
-    configuration.bind = .init(host: "0.0.0.0", port: environment.get("CACHE_PORT", as: Int.self) ?? 7600)
+    configuration.bind = .init(host: "::", port: environment.get("CACHE_PORT", as: Int.self) ?? 7600)
     configuration.discovery = try .peers(environment.require("CACHE_PEERS").split(separator: ",").map(String.init))
     configuration.security = try .sharedSecret(environment.require("CACHE_SECRET"))
     configuration.memory = .megabytes(256)

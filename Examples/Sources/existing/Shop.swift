@@ -45,7 +45,7 @@ struct Shop {
 
         addLogin(to: router, sessions)
 
-        let app = Application(router: router, configuration: .init(address: .hostname("0.0.0.0", port: port)), services: [peer])
+        let app = Application(router: router, configuration: .init(address: .hostname("::", port: port)), services: [peer])
         try await app.runService()
     }
 }
