@@ -29,6 +29,8 @@ package struct LockedKeys: Sendable {
         package var valueBytesMax: Int
         /// The peer that granted the lock. It is nil in a strict cache, where several voters grant it.
         fileprivate var owner: PeerID?
+        /// Where a strict cache found the value.
+        fileprivate var source = ReadSource.absent
     }
 
     /// The values of the keys are too long to be read together.
@@ -155,7 +157,7 @@ package struct LockedKeys: Sendable {
         let now = Stamp(clock: peer.clock.reading(), origin: 0)
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
-                held: ByteCache.Held(found), version: found.stamp, readAt: now, valueBytesMax: peer.valueBytesMax)
+                held: ByteCache.Held(found), version: found.stamp, readAt: now, valueBytesMax: peer.valueBytesMax, source: found.source)
         }
     }
 
@@ -200,6 +202,9 @@ package struct LockedKeys: Sendable {
             "cache \"\(cache.name)\": timed out locking the keys, because they are in use or their owner is unavailable. Nothing was written"
         )
     }
+
+    /// Counts each key of a strict cache as a hit or a miss, which locking alone does not do.
+    package func countReads() { for (key, entry) in entries { cache.count(cache.key(key), entry.source) } }
 
     /// Releases the locks that are still held. It does not wait, because a lock also ends with its lease or its connection.
     /// - Parameter kept: keys that will be released by their writes.

@@ -121,5 +121,7 @@ private struct CacheLocks: KeyLocks {
         expiry.change(change, of: keys.entries[key]?.held, hasDefaultTTL: self[key].held?.hasDefaultTTL ?? false)
     }
 
+    func countReads() { keys.countReads() }
+
     func release(except kept: Set<[UInt8]>) { keys.release(except: kept) }
 }

@@ -99,10 +99,12 @@ struct KeyRunner: Sendable {
 
     /// Finishes a command that uses one key, or that only reads.
     ///
-    /// Several keys are read without locks. They are locked and read again if one of them was written in the meantime, or if the cache
-    /// is strict.
+    /// Several keys are read without locks, and are locked and read again if one of them was written in the meantime. A strict cache
+    /// always needs the locks, so it reads without them only to run its loader.
     func run(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
-        let replies = await run(plan.steps, progress.replies), reply = plan.combine(replies)
+        let skipsUnlockedRead = plan.steps.count > 1 && store.isStrict && !store.loads
+        let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
+        let reply = plan.combine(replies)
         guard plan.steps.count > 1, !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
             let keys = Array(Set(keys(of: plan))), deadline = limits.lockDeadline(keyCount: keys.count)
@@ -111,11 +113,12 @@ struct KeyRunner: Sendable {
             }
             guard let locks else { return reply }
             locks.release(except: [])
+            if skipsUnlockedRead { locks.countReads() }
             return plan.combine(
                 zip(plan.steps, replies).map { step, unlockedReply in
                     var state = state(locks[step.key].held)
                     // A loader may have returned a value that the cache did not keep.
-                    return !state.exists && store.loads ? unlockedReply : step.operation.run(&state)
+                    return !state.exists && !skipsUnlockedRead && store.loads ? unlockedReply : step.operation.run(&state)
                 })
         } catch {
             var absent = state(nil)

@@ -51,6 +51,8 @@ protocol KeyLocks: Sendable {
     func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool
     /// Writes a key whose lock was lost, and throws if the key has changed since it was locked.
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
+    /// Counts each key as a hit or a miss in the cache's statistics.
+    func countReads()
     /// Releases the locks, except those that will be released by writes.
     func release(except kept: Set<[UInt8]>)
 }

@@ -1,5 +1,6 @@
 import PeerCacheCore
 import PeerCacheTransport
+import Synchronization
 import Testing
 
 @testable import PeerCache
@@ -103,6 +104,28 @@ import Testing
                 #expect(try await client.transaction("SET k 2", "INCR k").isError)
                 try await client.expect("MGET k a", .list([.string("1"), .string("2")]))
             }
+        }
+    }
+
+    @Test func severalKeysAreReadOnlyUnderTheirLocks() async throws {
+        let store = MemoryStore(isOwner: false, isStrict: true)
+        try await withMemoryPort(RedisServer(databases: [.init(name: "0", store: store)], password: nil)) { client in
+            try await client.expect("SET a 1", .ok)
+            try await client.expect("MGET a b", .list([.string("1"), .null]))
+        }
+        let unlockedReads = store.reads.load(ordering: .relaxed)
+        #expect(unlockedReads == 0)
+    }
+
+    @Test func readOfSeveralKeysCountsHitsAndMisses() async throws {
+        try await withPorts(3, options: .strict) { peers, ports in
+            try await withClients(1, of: ports) { _, client in
+                try await client.expect("SET a 1", .ok)
+                try await client.expect("MGET a b c", .list([.string("1"), .null, .null]))
+            }
+            let core = ByteCache(peers[0], "zero").core
+            let hits = core.counters.value(.ownHits) + core.counters.value(.peerHits), misses = core.counters.misses
+            #expect(hits == 1 && misses == 2)
         }
     }
 }

@@ -27,7 +27,9 @@ final class MemoryStore: KeyStore {
     /// False for an owner of a version without locks.
     let supportsLocks: Bool
 
-    init(isOwner: Bool = true, supportsLocks: Bool = true) { (self.isOwner, self.supportsLocks) = (isOwner, supportsLocks) }
+    init(isOwner: Bool = true, supportsLocks: Bool = true, isStrict: Bool = false) {
+        (self.isOwner, self.supportsLocks, self.isStrict) = (isOwner, supportsLocks, isStrict)
+    }
 
     private func held(_ value: ByteBuffer, _ ttl: Duration?) -> HeldValue {
         HeldValue(value: value, ttl: ttl, stamp: Stamp(clock: writes.wrappingAdd(1, ordering: .relaxed).newValue, origin: 0))
@@ -92,7 +94,7 @@ final class MemoryStore: KeyStore {
         }
     }
 
-    let isStrict = false
+    let isStrict: Bool
     func refuseIfStrict() {}
 
     /// Reads the keys without excluding other clients. Tests of concurrent transactions use real peers.
@@ -117,11 +119,12 @@ final class MemoryStore: KeyStore {
         func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws {
             try await store.change(key) { _ in (change, ()) }
         }
+        func countReads() {}
         func release(except kept: Set<[UInt8]>) {}
     }
 
     var now: Stamp { .zero }
-    func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool { true }
+    func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool { !isStrict }
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool { true }
 
     /// Two keys at a time.
