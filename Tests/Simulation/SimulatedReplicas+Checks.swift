@@ -73,13 +73,13 @@ extension SimulatedReplicas {
             let holders = holders(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
             let stamps = holders.map { held($0, key)?.stamp }
             if Set(stamps.compactMap { $0 }).count > 1 { problem = "key \(key): holders \(holders) hold \(stamps)" }
-            // With `ackedBy: 1`, an owner that is cut off takes its last writes with it.
-            if scenario.sessions > 0 { continue }
-            for (holder, stamp) in zip(holders, stamps) {
+            // With `ackedBy: 1`, an owner that is cut off loses its last writes, but the journal must remove the older values.
+            for (holder, stamp) in zip(holders, stamps) where scenario.sessions == 0 {
                 guard let stamp, stamp < newest[key] else { continue }
-                // A value that a replica silently missed may expire or lose its tag before a repair. An older tombstone then stays,
-                // which reads as the miss that every other holder returns.
-                if scenario.silentLosses > 0, holders.allSatisfy({ held($0, key)?.row == nil }) { continue }
+                // A value may expire or lose its tag before a repair or a merge delivers it. An older tombstone then stays, which reads
+                // as the miss that every other holder returns.
+                let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
+                if mayBeUndelivered, holders.allSatisfy({ held($0, key)?.row == nil }) { continue }
                 problem = "key \(key): peer \(holder) holds \(stamp) in the end, and \(newest[key]) was confirmed"
             }
             // Clocks of two sides differ: the highest stamp wins.
