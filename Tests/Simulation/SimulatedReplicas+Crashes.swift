@@ -66,7 +66,7 @@ extension SimulatedReplicas {
     // MARK: The journal
 
     mutating func noteInJournal(_ operation: Operation, _ stamp: Stamp, at owner: Int) {
-        guard scenario.ackedBy > 1 else { return }
+        guard scenario.usesJournal, scenario.copies[cache(of: operation.key)] > 1 else { return }
         let entry = CallerJournal.Entry(cache: id(operation.key).cache, key: Array("\(operation.key)".utf8), stamp: stamp)
         if !peers[operation.caller].safety.journal.note(entry, at: peers[owner].id) { problem = "a journal is full" }
     }
@@ -84,14 +84,13 @@ extension SimulatedReplicas {
             for holder in holders { send(index, holder, .askProgress(isRound: true)) }
             endRound(index)
         }
-        let present = tables[peers[index].version].present
-        for owner in peers[index].safety.journal.owners(after: nil) {
-            guard let other = peers.firstIndex(where: { $0.id == owner }) else { continue }
-            if present.contains(other) {
-                send(index, other, .askProgress(isRound: false))
-            } else if let entries = peers[index].safety.journal.take(of: owner) {
-                for entry in entries { replay(index, entry, 0) }
-            }
+        let present = tables[peers[index].version].present.map { peers[$0].id }
+        let holdsLease = holdsLease(index), generation = peers[index].lease.generation
+        let entries = peers[index].safety.journal.takeEntriesToReplay(
+            holdsLease: holdsLease, generation: generation, isPresent: present.contains)
+        for entry in entries { replay(index, entry, 0) }
+        for owner in peers[index].safety.journal.owners(after: nil).compactMap(self.index(of:)) {
+            send(index, owner, .askProgress(isRound: false))
         }
     }
 
@@ -119,7 +118,7 @@ extension SimulatedReplicas {
 
     mutating func removedOlder(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int, isDone: Bool) {
         if isDone { return figures.replays += 1 }
-        if tries < 100 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
+        if tries < 1_000 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
     }
 
     /// As the owner of the key. False: it is not.

@@ -117,7 +117,7 @@ package struct SimulatedReplicas {
         /// Sessions and counters during deploys, crashes, pauses and partitions, and while peers start alone.
         package init(sessions seed: UInt64) {
             self.init(seed: seed)
-            (peers, copies, counters, sessions) = (4 + Int(seed % 2), [1 + Int(seed % 3), 3], 4, 16)
+            (peers, copies, keys, counters, sessions) = (4 + Int(seed % 2), [1 + Int(seed % 3), 3], 120, 4, 16)
             (operations, operationsEvery, changesEvery, expires) = (1_600, 1_000..<20_000, 200..<900, seed % 4 == 1)
         }
 
@@ -137,6 +137,7 @@ package struct SimulatedReplicas {
         }
         /// Whether a read may return what was written before what was confirmed: the windows of the contract (§2).
         var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
+        var usesJournal: Bool { ackedBy > 1 || sessions > 0 }
         /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
         var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 || sessions > 0 }
     }

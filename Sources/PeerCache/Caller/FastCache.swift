@@ -378,9 +378,7 @@ extension FastCache {
     func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
         cache.dropNear(key, below: stamp)
         // A holder that has not confirmed may be the next owner, and hold something older.
-        guard options.ackedBy < options.copies else { return }
-        let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
-        if !peer.journal.note(entry, at: owner) { peer.counters.add(.journalOverflows) }
+        if options.ackedBy < options.copies { peer.journal.note(key, of: cache, stamp, at: owner) }
     }
 
     /// Sends a caller's write to the key's owner.

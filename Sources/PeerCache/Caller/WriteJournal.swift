@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// What this peer has written at other owners and what has no copies there yet (`Protocol.md, "The caller's journal"`). If such an owner crashes,
-/// ``PendingRemovals`` tell the next one to drop what is older: the crash loses values, and brings no older ones back.
+/// Remembers this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner crashes or is cut
+/// off first, ``PendingRemovals`` tells its successor to drop the older entry, so the write may be lost but no older value comes back.
 final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
@@ -26,8 +26,11 @@ final class WriteJournal: Sendable {
     /// Entries that wait for copies.
     var count: Int { state.withLock { $0.journal.count } }
 
-    /// An owner has acknowledged a write. False: there is no room for it.
-    func note(_ entry: CallerJournal.Entry, at owner: PeerID) -> Bool { state.withLock { $0.journal.note(entry, at: owner) } }
+    /// Records a write that an owner has acknowledged.
+    func note(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
+        let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
+        if !state.withLock({ $0.journal.note(entry, at: owner) }) { cache.peer.counters.add(.journalOverflows) }
+    }
 
     /// For a peer whose clock goes back: what it wrote went nowhere.
     func startOver() { state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } } }
@@ -35,16 +38,15 @@ final class WriteJournal: Sendable {
     /// Called every 100 ms and when members change: asks owners that are there how far they are, and has the next owners told of what those wrote that
     /// are gone.
     func tick(_ core: LocalPeer) {
+        let view = core.table.routing.view, holdsLease = core.isObserver || core.lease.isHeld, generation = core.lease.generation
+        let replayed = state.withLock { state in
+            state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) { view?.member($0)?.status.isPresent == true }
+        }
+        for entry in replayed { core.pendingRemovals.remember(.older(HeldKey(cache: entry.cache, bytes: entry.key), than: entry.stamp)) }
         for owner in state.withLock({ $0.journal.owners(after: $0.last) }) {
-            guard core.table.routing.view?.member(owner)?.status.isPresent == true else {
-                for entry in state.withLock({ $0.journal.take(of: owner) }) ?? [] {
-                    core.pendingRemovals.remember(.older(HeldKey(cache: entry.cache, bytes: entry.key), than: entry.stamp))
-                }
-                continue
-            }
             guard state.withLock({ $0.begin(at: owner) }) else { continue }
             let isStarted = core.tasks.start {
-                let clock = await core.copiedThrough(at: owner)
+                let clock = owner == core.me ? core.copies.copiedThrough : await core.copiedThrough(at: owner)
                 self.state.withLock { state in
                     if let clock { state.journal.copied(through: clock, by: owner) }
                     state.asked.remove(owner)

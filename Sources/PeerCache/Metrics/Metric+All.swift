@@ -126,7 +126,7 @@ extension Metric {
                 }
             }),
         gauge("loaders_running", "Loaders of all caches, with those whose callers have given up") { Double($0.core.loaders.count) },
-        gauge("journal_entries", "Acknowledged writes of this process whose owner, another peer, does not have copies yet") {
+        gauge("journal_entries", "Acknowledged writes of this process that their owner has not replicated yet") {
             Double($0.core.journal.count)
         },
         gauge("invalidations_waiting", "Invalidated keys and tags of this process that are repeated, as no owner has confirmed them") {

@@ -151,6 +151,8 @@ struct KeyOwner: KeyHolder {
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
     func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = peer.lease.generation
+        let side = options.ackedBy == 1 && options.copies > 1 ? peer.copies.began() : nil
+        defer { if let side { peer.copies.ended(side) } }
         let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn) { store(write, to: key) }
         guard case .copy(let count, let isRequired) = stored.step else { return stored }
         if count == 0 {
@@ -158,7 +160,12 @@ struct KeyOwner: KeyHolder {
         } else {
             let timeout = isRequired ? deadline?.remaining ?? peer.configuration.requestTimeout : .milliseconds(250)
             let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
-            if isRequired, !isConfirmed { throw unconfirmed }
+            if !isConfirmed {
+                guard !isRequired, let side else { throw unconfirmed }
+                // This peer may have been cut off without knowing it yet.
+                peer.copies.sends(side, key.hash, to: stored.others)
+                peer.journal.note(key, of: cache, stored.stamp, at: peer.me)
+            }
             guard OwnerWrite.mayAcknowledge(storedIn: generation, current: peer.lease.generation, holdsLease: peer.lease.isHeld) else {
                 throw PeerCacheError(.indeterminate, "The key's owner lost contact with the cluster before the write was acknowledged.")
             }

@@ -18,6 +18,7 @@ package struct CallerJournal: Sendable {
     private var byOwner: [PeerID: [Entry]] = [:]
     package private(set) var count = 0
     private var cost = 0
+    private var leaseGeneration: UInt64 = 0
     private let countMax: Int
     private let bytesMax: Int
 
@@ -49,7 +50,15 @@ package struct CallerJournal: Sendable {
         for entry in entries where entry.stamp.clock > clock { _ = note(entry, at: owner) }
     }
 
-    /// Takes out the entries of an owner that is gone.
+    /// Takes out the entries that have to be replayed: those of owners that are gone, and all of them if this peer's own lease has lapsed.
+    /// The owner may then be on the same side of a partition, and the majority continues without its last writes.
+    package mutating func takeEntriesToReplay(holdsLease: Bool, generation: UInt64, isPresent: (PeerID) -> Bool) -> [Entry] {
+        let hasLapsed = !holdsLease || generation != leaseGeneration
+        leaseGeneration = generation
+        return owners(after: nil).filter { hasLapsed || !isPresent($0) }.flatMap { take(of: $0) ?? [] }
+    }
+
+    /// Takes out the entries of an owner.
     package mutating func take(of owner: PeerID) -> [Entry]? {
         guard let entries = byOwner.removeValue(forKey: owner) else { return nil }
         count -= entries.count

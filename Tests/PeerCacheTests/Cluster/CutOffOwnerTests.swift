@@ -1,0 +1,38 @@
+import PeerCacheCore
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+
+/// An owner that has just been cut off still holds its lease, and acknowledges writes that no replica receives.
+@Suite(.timeLimit(.minutes(3))) struct CutOffOwnerTests {
+    private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
+        peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+    }
+
+    @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
+        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.core.table.routing
+            let keys = Array((0...).lazy.filter { routing.isOwned(rows.core.hash($0.keyBytes)) }.prefix(3))
+            for key in keys { try await rows.set(key, "old") }
+            try await eventually("the replicas have the values") { lone.snapshot().journalEntries == 0 }
+
+            lone.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            async let removal: Void = rows.invalidate(keys[0])
+            async let write: Void? = try? rows.set(keys[1], "new")
+            async let batch: Void? = try? rows.setMany([keys[2]: "new"])
+            // On a busy machine the lease may end before a write, which then throws and promises nothing.
+            let acknowledged = await zip(keys, [removal, write, batch]).filter { $1 != nil }.map(\.0)
+
+            try await eventually("the majority has taken over", seconds: 90) {
+                others.allSatisfy { $0.membersPresent.ids.count == 2 && $0.readiness.isReady }
+            }
+            #expect(try await Self.rows(others[0]).get(keys[0]) == "old")
+            try await cluster.heal()
+            try await eventually("the older values are gone") {
+                try await !Self.rows(others[0]).getMany(acknowledged).values.contains("old")
+            }
+        }
+    }
+}
