@@ -155,14 +155,12 @@ struct NodeCommand: AsyncParsableCommand {
         return settings
     }
 
-    func validate() throws {
+    func run() async throws {
+        // This is not in `validate()`, which would hide the parser's error for a misspelt option that is followed by a value.
         guard strayArguments.isEmpty else {
             throw ValidationError(
                 "Unexpected argument. Separate the items of a list with commas, not spaces, and give --hide-keys no value.")
         }
-    }
-
-    func run() async throws {
         LoggingSystem.bootstrap { OptionNamingLogHandler(base: StreamLogHandler.standardError(label: $0)) }
         let settings = settings(environment: ProcessInfo.processInfo.environment, logger: Logger(label: "peercache"))
         let node: Node

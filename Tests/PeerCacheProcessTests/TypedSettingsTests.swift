@@ -90,8 +90,14 @@ final class TypedSettingsTests {
         #expect(warnings == ["--memory was given 2 times; only the last value is used"])
     }
 
-    @Test func strayArgumentIsNotPrinted() throws {
-        let error = try #require(throws: (any Error).self) { try NodeCommand.parse(["--peers", "a:1", "hunter2"]) }
+    @Test func misspeltOptionIsNamedWithoutItsValue() throws {
+        let error = try #require(throws: (any Error).self) { try NodeCommand.parse(["--memroy", "hunter2"]) }
+        let message = NodeCommand.message(for: error)
+        #expect(message.contains("--memroy") && !message.contains("hunter2"), "\(message)")
+    }
+
+    @Test func strayArgumentIsNotPrinted() async throws {
+        let error = try await #require(throws: (any Error).self) { try await NodeCommand.parse(["--peers", "a:1", "hunter2"]).run() }
         let message = NodeCommand.message(for: error)
         #expect(message.contains("commas") && !message.contains("hunter2"), "\(message)")
     }

@@ -84,14 +84,23 @@ extension SimulatedReplicas {
             for holder in holders { send(index, holder, .askProgress(isRound: true)) }
             endRound(index)
         }
-        let present = tables[peers[index].version].present.map { peers[$0].id }
-        let holdsLease = holdsLease(index), generation = peers[index].lease.generation
-        let entries = peers[index].safety.journal.takeEntriesToReplay(
-            holdsLease: holdsLease, generation: generation, isPresent: present.contains)
-        for entry in entries { replay(index, entry, 0) }
+        replayJournal(index, holdsLease: holdsLease(index))
         for owner in peers[index].safety.journal.owners(after: nil).compactMap(self.index(of:)) {
             send(index, owner, .askProgress(isRound: false))
         }
+    }
+
+    private mutating func replayJournal(_ index: Int, holdsLease: Bool) {
+        let present = tables[peers[index].version].present.map { peers[$0].id }, generation = peers[index].lease.generation
+        let entries = peers[index].safety.journal.takeEntriesToReplay(
+            holdsLease: holdsLease, generation: generation, isPresent: present.contains)
+        for entry in entries { replay(index, entry, 0) }
+    }
+
+    /// A peer learns that it has been declared dead.
+    mutating func returned(_ index: Int) {
+        step(index, .returned)
+        if peers[index].version >= 0 { replayJournal(index, holdsLease: false) }
     }
 
     /// - Parameter clock: nil: the other peer has not answered.

@@ -118,7 +118,9 @@ extension SimulatedReplicas {
 
     /// Each side soon holds the other for dead.
     private mutating func split(_ members: [Int]) {
-        isSplit = true
+        (isSplit, splitAt) = (true, now)
+        // These writes may not have reached their replicas yet.
+        for key in newest.indices where now - confirmedAt[key] < 10_000_000 { newest[key] = .zero }
         figures.splits += 1
         for index in members { side[index] = Int.random(in: 0..<2, using: &random) }
         now += Self.failureDetection

@@ -47,7 +47,7 @@ extension SimulatedReplicas {
         case .leave(let index): leave(index)
         case .declareDead(let index): declareDead(index)
         case .rejoin(let index): rejoin(index)
-        case .returned(let index): if peers[index].isAlive { step(index, .returned) }
+        case .returned(let index): if peers[index].isAlive { returned(index) }
         case .loaded(let index, let operation, let key, let lease, let row, let digest, let owner):
             loaded(index, operation, key, lease, row, digest, owner: owner)
         case .beginRemovalRound(let id): beginRemovalRound(id)
@@ -201,6 +201,8 @@ extension SimulatedReplicas {
         noteInJournal(operation, stamp, at: owner)
         isBeingWritten[operation.key] = false
         if peers[owner].hasCrashed, !isKnown(operation.key, stamp) { return }
+        // A minority acknowledges values until its lease ends, and a merge does not keep them. It has to keep the removals.
+        if isSplit, operation.row != nil, now - splitAt < Self.failureDetection { return }
         newest[operation.key] = max(newest[operation.key], stamp)
         if !peers[owner].hasCrashed || scenario.ackedBy > 1 { promised[operation.key] = newest[operation.key] }
         confirmedAt[operation.key] = now

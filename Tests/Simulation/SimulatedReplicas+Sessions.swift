@@ -53,7 +53,7 @@ extension SimulatedReplicas {
     mutating func rejoin(_ victim: Int) {
         guard let members = table.map({ $0.placed + [victim] }) else { return }
         (side[victim], stall, moving) = (0, nil, moving - 1)
-        step(victim, .returned)
+        returned(victim)
         publish(placed: members, present: members)
     }
 

@@ -37,8 +37,11 @@ final class WriteJournal: Sendable {
 
     /// Called every 100 ms and when members change: asks owners that are there how far they are, and has the next owners told of what those wrote that
     /// are gone.
-    func tick(_ core: LocalPeer) {
-        let view = core.table.routing.view, holdsLease = core.isObserver || core.lease.isHeld, generation = core.lease.generation
+    ///
+    /// - Parameter wasDeclaredDead: If connections are refused, the other members can declare this peer dead before its lease has lapsed.
+    func tick(_ core: LocalPeer, wasDeclaredDead: Bool = false) {
+        let view = core.table.routing.view, generation = core.lease.generation
+        let holdsLease = !wasDeclaredDead && (core.isObserver || core.lease.isHeld)
         let replayed = state.withLock { state in
             state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) { view?.member($0)?.status.isPresent == true }
         }

@@ -62,6 +62,7 @@ final class PlacementUpdater: Sendable {
     /// Others have owned this peer's slots meanwhile: what it holds may be outdated.
     func returned(_ core: LocalPeer) {
         core.replicator.handle(.returned, core)
+        core.journal.tick(core, wasDeclaredDead: true)
         core.near.removeAll()
         core.coherence.changedEverything()
     }

@@ -57,7 +57,9 @@ extension ByteStore {
         for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
             if entry.kind != .tombstone {
                 if case .mergeRemovals = mode { continue }
-                if case .mergeDiverged = mode, !isReloadable(id.cache), held(id, entry.key.bytes) != nil { continue }
+                if case .mergeDiverged(let since) = mode {
+                    guard entry.stamp.clock >= since, isReloadable(id.cache) || held(id, entry.key.bytes) == nil else { continue }
+                }
             }
             takeIn(entry, id, context, &result)
         }

@@ -1,4 +1,4 @@
-/// How the entries of a transferred page are combined with the local ones. Each case carries a clock reading.
+/// How the entries of a transferred page are combined with the local ones. The associated values are clock readings.
 package enum PageMode: Hashable, Sendable {
     /// The page replaces the local copy. Local writes at or after the reading are newer than the page, so they are kept.
     case replace(keepingSince: UInt64)
@@ -6,17 +6,15 @@ package enum PageMode: Hashable, Sendable {
     case replaceDiverged(since: UInt64)
     /// The page adds the writes at or after the reading, which the local copy may have missed when the owner crashed.
     case merge(since: UInt64)
-    /// The page comes from a copy that another group of peers has written since the reading.
+    /// The page comes from a copy that another group of peers has written since the reading. Earlier removals are taken too, because
+    /// that group may have acknowledged them before it noticed the partition.
     case mergeDiverged(since: UInt64)
     /// The page comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
-    case mergeRemovals(since: UInt64)
+    case mergeRemovals
 
     /// The source may leave out entries that are older than this reading.
     package var oldestNeeded: UInt64 {
-        switch self {
-        case .replace, .replaceDiverged: 0
-        case .merge(let since), .mergeDiverged(let since), .mergeRemovals(let since): since
-        }
+        if case .merge(let since) = self { since } else { 0 }
     }
 
     package var isDiverged: Bool {
@@ -111,7 +109,7 @@ extension TransferPlan {
             }
         }
         for (peer, copy) in rest where copy.isStale && copy.origin > established {
-            steps.append(Step(peer, .mergeRemovals(since: copy.origin)))
+            steps.append(Step(peer, .mergeRemovals))
         }
 
         // The replicas stay in sync if this peer continues with exactly the last owner's content.

@@ -34,13 +34,20 @@ import Testing
         #expect(target.held(key)?.stamp == stamp(5))
     }
 
+    @Test func removalFromBeforeTheOtherGroupsOriginCarriesOver() throws {
+        target.apply(key, stamp(5))
+        source.applyTombstone(key, stamp(30))
+        try transfer(.mergeDiverged(since: stamp(100).clock))
+        #expect(target.held(key)?.isTombstone == true)
+    }
+
     @Test func mergeOfRemovalsTakesNoValues() throws {
         source.apply(key, stamp(20))
-        try transfer(.mergeRemovals(since: stamp(10).clock), isReloadable: true)
+        try transfer(.mergeRemovals, isReloadable: true)
         #expect(target.held(key) == nil)
         target.apply(key, stamp(5))
         source.applyTombstone(key, stamp(30))
-        try transfer(.mergeRemovals(since: stamp(10).clock))
+        try transfer(.mergeRemovals)
         #expect(target.held(key)?.isTombstone == true)
     }
 

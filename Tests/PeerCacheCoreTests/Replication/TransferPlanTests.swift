@@ -30,7 +30,7 @@ import Testing
     @Test func staleCopyOfAnotherGroupContributesItsRemovals() {
         var other = SlotCopy(origin: 300, term: 300, rank: 1, isComplete: true)
         other.isStale = true
-        #expect(plan(lastOwner, other).steps == [.init(a, .mergeRemovals(since: 300))])
+        #expect(plan(lastOwner, other).steps == [.init(a, .mergeRemovals)])
     }
 
     @Test func dormantCopyYieldsToSuccessorButNotToPeerThatStartedAlone() {

@@ -269,6 +269,11 @@ private struct ModelRun {
         let (left, cleared) = (store.sweep(now: now, bytesMax: .max), model)
         if isExact || model.held.allSatisfy({ !cleared.isCleared($0.key, $0.value) }) {
             model.evict(evictions(since: before, sparing: nil), sparing: nil)
+        } else if store.memory.evictions > before {
+            // The sweep also made room for a sketch. Some of its victims may have been cleared anyway.
+            let gone = model.held.filter { !cleared.isCleared($0.key, $0.value) && store.held($0.key.id, $0.key.bytes) == nil }
+            guard agree(gone.count <= store.memory.evictions - before, true, "evictions of a sweep") else { return false }
+            model.evict(.keys(Array(gone.keys)), sparing: nil)
         }
         while model.hasTooManyTombstones, let key = model.oldest(tombstones: true, sparing: nil) { model.drop(key) }
         model.dropAll { key, entry in cleared.isCleared(key, entry) }

@@ -142,11 +142,17 @@ import Testing
         try await withAdmin(configure: { $0.memory = .megabytes(2) }) { peers, port in
             let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self)
             let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .init(copies: 3, ackedBy: 2))
-            for id in 0..<50 { try await sessions.set(id, [1]) }
-            for number in 0..<1_000 { _ = try await pages.getOrLoad("/login?utm=\(number)") { [UInt8](repeating: 1, count: 10_000) } }
-            let page = try await RawRequest.get(port, "/")
+            // Only sessions beyond half of the store can be evicted.
+            let value = [UInt8](repeating: 1, count: 10_000)
+            for id in 0..<200 { try await sessions.set(id, value) }
+            var page = "", number = 0
+            try await eventually("the pages have taken their half") {
+                for offset in 0..<500 { _ = try await pages.getOrLoad("/login?utm=\(number + offset)") { value } }
+                number += 500
+                page = try await RawRequest.get(port, "/")
+                return page.contains("<b>pages fills the memory, and is hardly read</b>")
+            }
             #expect(page.contains("<b>sessions loses values, as the memory is full</b>"))
-            #expect(page.contains("<b>pages fills the memory, and is hardly read</b>"))
         }
     }
 

@@ -19,6 +19,9 @@ import Testing
 
             lone.cutOff(from: others.compactMap(\.address))
             for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            try await eventually("the connections are closed") {
+                others.allSatisfy { lone.core.directory.connection(to: $0.core.me) == nil }
+            }
             async let removal: Void = rows.invalidate(keys[0])
             async let write: Void? = try? rows.set(keys[1], "new")
             async let batch: Void? = try? rows.setMany([keys[2]: "new"])
