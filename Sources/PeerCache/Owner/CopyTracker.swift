@@ -23,10 +23,12 @@ final class CopyTracker: Sendable {
     func ended(_ side: Int) { progress.withLock { $0.ended(side) } }
 
     /// A copy was sent, and nobody waits for its answer any more: the next round finds out whether it arrived.
-    func sent(_ hash: UInt64, to holder: PeerID) {
+    func sent(_ hash: UInt64, to holder: PeerID) { sent([Slot(hash: hash)], to: holder) }
+
+    private func sent(_ slots: [Slot], to holder: PeerID) {
         progress.withLock { progress in
             let side = progress.began()
-            progress.sends(side, slot: Slot(hash: hash), to: [holder])
+            for slot in slots { progress.sends(side, slot: slot, to: [holder]) }
             progress.ended(side)
         }
     }
@@ -50,10 +52,17 @@ final class CopyTracker: Sendable {
         guard let copies, !isAsking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let isStarted = core.tasks.start {
             var isComplete = true
-            for (holder, slots) in copies where await core.copiedThrough(at: holder) == nil {
-                isComplete = false
-                // What was on its way there may be lost.
-                core.replicator.missed(slots, by: holder)
+            for (holder, slots) in copies {
+                if await core.copiedThrough(at: holder) == nil {
+                    isComplete = false
+                    // What was on its way there may be lost.
+                    core.replicator.missed(slots, by: holder)
+                } else if core.directory.connectionCount(to: holder) > 1 {
+                    // The answer says nothing about writes that are stuck on a replaced connection. They stay tracked until it has
+                    // either delivered them or broken.
+                    isComplete = false
+                    self.sent(slots.slots, to: holder)
+                }
             }
             let isRepaired = core.replicator.counts.dirty == 0
             self.progress.withLock { $0.endRound(isComplete: isComplete && isRepaired) }

@@ -49,6 +49,9 @@ package final class ConnectionDirectory: Sendable {
     /// Also second ones, and those of observers. O(connections).
     var everyConnection: [PeerConnection] { state.withLock { Array($0.byID.values) } }
 
+    /// The number of open connections to a peer, including those that have been replaced and are still draining. O(connections).
+    package func connectionCount(to peer: PeerID) -> Int { state.withLock { $0.byID.values.count { $0.peer == peer } } }
+
     /// Connections whose frames are not encrypted, those of observers included. O(connections).
     package var plainCount: Int { state.withLock { $0.byID.values.count { $0.isPlain } } }
 
