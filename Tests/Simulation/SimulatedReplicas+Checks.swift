@@ -76,7 +76,7 @@ extension SimulatedReplicas {
             // With `ackedBy: 1`, an owner that is cut off loses its last writes, but the journal must remove the older values.
             for (holder, stamp) in zip(holders, stamps) where scenario.sessions == 0 {
                 // The journal replaces a lost write by a removal just below it.
-                guard let stamp, stamp < (scenario.splits ? newest[key].predecessor : newest[key]) else { continue }
+                guard let stamp, stamp < (scenario.splits || scenario.pauses ? newest[key].predecessor : newest[key]) else { continue }
                 // A value may expire or lose its tag before a repair or a merge delivers it. An older tombstone then stays, which reads
                 // as the miss that every other holder returns.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)

@@ -137,7 +137,7 @@ package struct SimulatedReplicas {
         }
         /// Whether a read may return what was written before what was confirmed: the windows of the contract (§2).
         var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
-        var usesJournal: Bool { ackedBy > 1 || sessions > 0 || splits }
+        var usesJournal: Bool { ackedBy > 1 || sessions > 0 || splits || pauses }
         /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
         var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 || sessions > 0 }
     }
