@@ -14,7 +14,7 @@ struct Demo: AsyncParsableCommand {
     var json = false
 
     @Option(help: "The run ends after so many seconds; checks that were not reached have failed then. 30...3600.")
-    var seconds = 140
+    var seconds = 180
 
     @Option(help: "HTTP requests per second, over all instances. 1...1000000.")
     var rate = 3_000
