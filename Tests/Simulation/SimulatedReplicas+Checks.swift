@@ -72,7 +72,9 @@ extension SimulatedReplicas {
             guard let any = table.placed.first else { return }
             let holders = holders(of: key, by: peers[any].placement).compactMap { id in peers.firstIndex { $0.id == id } }
             let stamps = holders.map { held($0, key)?.stamp }
-            if Set(stamps.compactMap { $0 }).count > 1 { problem = "key \(key): holders \(holders) hold \(stamps)" }
+            // Anti-entropy does not compare entries near a watermark, so a silently lost removal can leave an earlier one in its place.
+            let differOnlyInRemovals = scenario.silentLosses > 0 && holders.allSatisfy { held($0, key)?.row == nil }
+            if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals { problem = "key \(key): holders \(holders) hold \(stamps)" }
             // With `ackedBy: 1`, an owner that is cut off loses its last writes, but the journal must remove the older values.
             for (holder, stamp) in zip(holders, stamps) where scenario.sessions == 0 {
                 // The journal replaces a lost write by a removal just below it.
