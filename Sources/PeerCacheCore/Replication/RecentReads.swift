@@ -2,11 +2,11 @@ internal import Synchronization
 
 /// Collects the keys that an owner has served, so that their replicas count the reads too (`Protocol.md, "Isolation of caches"`).
 ///
-/// Without this, an entry that is read all the time but never written looks unused to a replica and is evicted there. The table is
+/// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. The table is
 /// direct-mapped and a key overwrites whatever is in its cell, which bounds the memory and the traffic. A key that is in constant use is
 /// recorded again after every drain, so losing some of its reads does no harm.
 package final class RecentReads: @unchecked Sendable {  // unchecked: the pointer never changes, and the cells are atomic
-    /// The reads that one replica is to be told about.
+    /// The recent reads of one cache, to be sent to one replica.
     package struct Notice: Hashable, Sendable {
         package var replica: PeerID
         package var cache: CacheIndex
