@@ -3,8 +3,8 @@ internal import Synchronization
 /// Collects the keys that an owner has served, so that their replicas count the reads too (`Protocol.md, "Isolation of caches"`).
 ///
 /// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. The table is
-/// direct-mapped and a key overwrites whatever is in its cell, which bounds the memory and the traffic. A key that is in constant use is
-/// recorded again after every drain, so losing some of its reads does no harm.
+/// direct-mapped and a key overwrites whatever is in its cell, which bounds the memory and the traffic. The hash function changes with
+/// every drain, so a key that is in constant use does not keep losing its cell to the same other key.
 package final class RecentReads: @unchecked Sendable {  // unchecked: the pointer never changes, and the cells are atomic
     /// The recent reads of one cache, to be sent to one replica.
     package struct Notice: Hashable, Sendable {
@@ -14,7 +14,11 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
         package var hashes: [UInt8] = []
     }
 
-    static let cellCount = 4096
+    private static let indexBits: UInt64 = 12
+    static let cellCount = 1 << Int(indexBits)
+    private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
+    /// The odd factor of the multiply-shift hash that selects a key's cell.
+    private let multiplier = Atomic(RecentReads.goldenRatio)
     /// Each cell is zero, or has the upper half of a key's hash and one more than the cache's index.
     private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
     private let isEmpty = Atomic(true)
@@ -28,7 +32,8 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
 
     /// Takes no lock, and writes nothing if the key has been recorded already.
     package func record(_ id: KeyID) {
-        let word = id.hash & ~0xFFFF_FFFF | (UInt64(id.cache.value) + 1), index = Int(truncatingIfNeeded: id.hash) & (Self.cellCount - 1)
+        let word = id.hash & ~0xFFFF_FFFF | (UInt64(id.cache.value) + 1)
+        let index = Int(truncatingIfNeeded: (word &* multiplier.load(ordering: .relaxed)) &>> (64 - Self.indexBits))
         guard cells[index].load(ordering: .relaxed) != word else { return }
         cells[index].store(word, ordering: .relaxed)
         if isEmpty.load(ordering: .relaxed) { isEmpty.store(false, ordering: .relaxed) }
@@ -37,6 +42,7 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
     /// Empties the table, and groups its keys by replica and cache.
     package func drain(_ placement: Placement, me: PeerID, copies: (CacheIndex) -> Int) -> [Notice] {
         if isEmpty.exchange(true, ordering: .relaxed) { return [] }
+        multiplier.store(multiplier.load(ordering: .relaxed) &* Self.goldenRatio, ordering: .relaxed)
         var notices: [Notice] = [], positions: [UInt32: Int] = [:]  // The dictionary is used only for lookups.
         for index in 0..<Self.cellCount where cells[index].load(ordering: .relaxed) != 0 {
             let word = cells[index].exchange(0, ordering: .relaxed), cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))

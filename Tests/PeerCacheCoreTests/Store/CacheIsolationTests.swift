@@ -110,4 +110,18 @@ import Testing
         #expect(kept.dropFirst(20).count { $0 } < 90, "Most idle entries are evicted.")
         #expect(reads.drain(placement, me: ids[0], copies: { _ in 2 }).isEmpty)
     }
+
+    @Test func keysThatAreAlwaysReadInTheSameOrderAreAllReported() throws {
+        let shop = try Shop(), reads = RecentReads(), ids = [PeerID(high: 1, low: 1), PeerID(high: 2, low: 2)]
+        let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 2)
+        let keys = (0..<500).map { shop.key($0, in: shop.sessions).id }
+        var unreported = Set(keys.map { UInt32($0.hash >> 32) })
+        for _ in 0..<8 {
+            keys.forEach(reads.record)
+            for notice in reads.drain(placement, me: ids[0], copies: { _ in 2 }) {
+                notice.hashes.withUnsafeBytes { unreported.subtract($0.bindMemory(to: UInt32.self).map { UInt32(littleEndian: $0) }) }
+            }
+        }
+        #expect(unreported.isEmpty)
+    }
 }

@@ -48,9 +48,8 @@ import Testing
         try await expectSessionsSurvive { peer, keys in
             try await Self.uploads(peer).setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, Self.page) }))
             _ = try await Self.sessions(peer).getMany(Self.sessionIDs)
-            // Each owner reports its reads ten times a second, and a key can lose its cell to another one.
+            // Each owner reports its reads ten times a second.
             try await Task.sleep(for: .milliseconds(100))
-            _ = try await Self.sessions(peer).getMany(Self.sessionIDs.reversed())
         }
     }
 }
