@@ -374,8 +374,9 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
             throw PeerCacheError(.invalidConfiguration, "an observer cannot reload what all have: call it on a peer")
         }
         try await peer.life.started()
-        // By another clock, what all have then may have been loaded earlier. A second load wins: its stamp is above that one.
-        if try await loadForAll(peer) { _ = try await loadForAll(peer) }
+        // If clocks differ, a value with a later stamp may have been loaded earlier. A second load gets a stamp above that one.
+        var confirmationTime = Self.confirmNanoseconds
+        if try await loadForAll(peer, within: &confirmationTime) { _ = try await loadForAll(peer, within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
             throw PeerCacheError(
                 .indeterminate,
@@ -383,8 +384,11 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    /// - Returns: whether all have what another instance has loaded.
-    private func loadForAll(_ peer: LocalPeer) async throws -> Bool {
+    /// Loads the value and waits until every instance has it or a later one.
+    ///
+    /// - Parameter confirmationTime: The nanoseconds that the reload may still spend waiting for other instances.
+    /// - Returns: Whether the instances ended up with a value that another one has loaded.
+    private func loadForAll(_ peer: LocalPeer, within confirmationTime: inout Int64) async throws -> Bool {
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
         step(peer)
@@ -398,7 +402,8 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
             if let failure, failure.number >= number { throw failure.error }
             throw PeerCacheError(.indeterminate, "the loader of \"\(name)\" has brought nothing")
         }
-        let deadline = ClusterClock.monotonicNanoseconds &+ Self.confirmNanoseconds
+        let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
+        defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
         // As long as it looks for others, it knows nobody who could lack the value.
         let isEverywhere = await changes.wait(until: deadline) {
             isStopped() || peer.life.isRunning && state.withLock { $0.machine.isEverywhere(number) }

@@ -102,6 +102,8 @@ package struct EverywhereMachine: Sendable {
     /// Doubles with each answer that does not come: it may be a large value that was sent in vain.
     static let retryNanoseconds: Int64 = 100_000_000
     static let retryDoublingsMax = 6
+    /// A reload has a caller waiting, who should not wait for seconds after the other instance has become reachable again.
+    static let reloadRetryDoublingsMax = 2
     /// So long an instance without a value looks for one before it loads.
     static let searchNanoseconds: Int64 = 3_000_000_000
     /// A load that takes longer has failed.
@@ -290,7 +292,8 @@ package struct EverywhereMachine: Sendable {
         case .incompatible: other.isIncompatible = true
         case .stranger: (other.retryAt, other.pollAt) = (retryAt, .min)
         case .none:
-            other.retryAt = now.nanoseconds &+ Self.retryNanoseconds << Int64(min(other.misses, Self.retryDoublingsMax))
+            let doublings = min(other.misses, isAwaited ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
+            other.retryAt = now.nanoseconds &+ Self.retryNanoseconds << Int64(doublings)
             (other.misses, other.pollAt) = (other.misses + 1, .min)
         }
         others[id] = other
