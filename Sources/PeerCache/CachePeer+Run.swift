@@ -237,10 +237,17 @@ extension CachePeer {
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(core.me)"]
         if isHandedOver { return core.logger.info("cache peer has left", metadata: metadata) }
-        let cause = Task.isCancelled ? "the task of run() was cancelled; stop() hands over" : "`handOverTimeout` was too short"
         core.logger.warning(
-            "cache peer has left without handing over, and \(valuesOnlyHere) values that only it held are lost: \(cause)",
+            "cache peer has left without handing over, and \(valuesOnlyHere) values that only it held are lost: \(causeOfFailedHandoff)",
             metadata: metadata)
+    }
+
+    private var causeOfFailedHandoff: String {
+        if Task.isCancelled { return "the task of run() was cancelled; stop() hands over" }
+        let strictSlots = core.voters.owedCount
+        guard strictSlots > 0, !core.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
+        return "\(strictSlots) slots of strict caches did not get all their new voters within `handOverTimeout`; "
+            + "check the other peers' readiness for a lost quorum"
     }
 
     /// Of caches with more copies, others have them.
@@ -251,7 +258,7 @@ extension CachePeer {
     /// Waits until the successors have what only this peer holds. False: they do not.
     private func handOver(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
         // Nothing is owed before the placement without this peer is known.
-        func isDone() -> Bool { core.table.routing.myIndex == nil && core.replicator.owedToOthers == 0 }
+        func isDone() -> Bool { core.table.routing.myIndex == nil && core.voters.owedCount == 0 && !core.replicator.isNeededByOthers }
         func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
             if hasSuccessor() {

@@ -167,7 +167,7 @@ extension CachePeer {
             invalidationGaps: core.counters.value(.invalidationGaps), sharersDisplaced: core.counters.value(.sharersDisplaced),
             journalEntries: core.journal.count, journalOverflows: core.counters.value(.journalOverflows),
             slotsUnsettled: slots.unsettled, slotsOwed: slots.owed, slotsDirty: slots.dirty,
-            slotsSilent: core.replicator.silentCount, loadersRunning: core.loaders.count,
+            slotsSilent: core.voters.silentCount, loadersRunning: core.loaders.count,
             regions: (core.regions?.links ?? []).map { PeerSnapshot.Region($0, at: core.milliseconds) },
             peerRequests: core.counters.value(.peerRequests),
             peerErrors: core.counters.value(.peerErrors))
@@ -217,7 +217,7 @@ extension PeerReadiness {
         }
         let slots = core.replicator.counts
         if slots.unsettled > 0 { reasons.append("\(slots.unsettled) slots are being fetched from other peers") }
-        let silent = core.replicator.silentCount
+        let silent = core.voters.silentCount
         if silent > 0 { reasons.append("this peer does not vote yet on \(silent) slots of strict caches") }
         if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a copy that missed a write and has not been told") }
         self.init(isReady: reasons.isEmpty, reasons: reasons)

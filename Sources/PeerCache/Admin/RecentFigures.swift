@@ -137,7 +137,7 @@ final class RecentFigures: Sendable {
             reasons: PeerReadiness(core, transport).reasons, digest: String(routing.digest, radix: 16),
             digestSeconds: Int((now.nanoseconds - digestSince) / 1_000_000_000),
             ownedSlots: routing.myIndex.map { routing.placement.slotCounts(rank: 0)[$0] } ?? 0,
-            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: core.replicator.silentCount,
+            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: core.voters.silentCount,
             storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: core.near.usage.entries,
             connections: core.directory.all().count, plainConnections: core.directory.plainCount, loadersRunning: core.loaders.count,
             regions: (core.regions?.links ?? []).map { PeerSnapshot.Region($0, at: core.milliseconds) },

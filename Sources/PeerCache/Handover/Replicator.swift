@@ -2,16 +2,16 @@ internal import PeerCacheCore
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// Drives the pure machines that decide what this peer holds: the ``ReplicaMachine``, and a ``VoterMachine`` for each scheme of strict
-/// caches. It passes them placements and answers, and carries out their effects.
+/// Drives the ``ReplicaMachine``, which decides which slots of primary-backup caches this peer holds. It passes the machine placements
+/// and answers, and carries out its effects.
 final class Replicator: Sendable {
     struct State: Sendable {
-        var me: PeerID
         var machine: ReplicaMachine
-        var voters: [Voters] = []
+        /// The slots that the store has to keep for strict caches. The ``VoterDriver`` maintains this, and the order does not matter.
+        var voterSlots: [QuorumScheme: SlotSet] = [:]
     }
 
-    /// Inputs from event loops, which must not wait for the machines' lock.
+    /// Inputs from event loops, which must not wait for the machine's lock.
     private struct Inbox {
         /// Replicas, and the slots of the writes that could not be sent to them. The order does not matter.
         var misses: [PeerID: SlotSet] = [:]
@@ -22,18 +22,14 @@ final class Replicator: Sendable {
     }
 
     let state: Lock<State>
-    let voterConfiguration: VoterConfiguration
-    /// The votes of ``State/voters``, for callers that must not wait for the machines.
-    let known = Lock<[Votes]>([])
     private let inbox = Lock(Inbox())
     /// The ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
     /// One for each slot that the ``ReplicaMachine`` has a copy of. The store may hold other slots for strict caches.
     private let held = SlotBytes(0)
 
-    init(me: PeerID, configuration: ReplicaConfiguration, voters: VoterConfiguration) {
-        voterConfiguration = voters
-        state = Lock(State(me: me, machine: ReplicaMachine(configuration, me: me)))
+    init(me: PeerID, configuration: ReplicaConfiguration) {
+        state = Lock(State(machine: ReplicaMachine(configuration, me: me)))
     }
 
     /// Takes no lock. Requests also need the lease, so they use ``LocalPeer/isServing(_:)`` instead.
@@ -51,6 +47,17 @@ final class Replicator: Sendable {
             return (state.machine.unsettledCount, state.machine.owedCount, state.machine.dirtyCount)
         }
     }
+
+    /// Whether a replica has missed a write and has not been told yet.
+    var hasUnreportedMisses: Bool {
+        state.withLock { state in
+            markMisses(&state)
+            return state.machine.dirtyCount > 0
+        }
+    }
+
+    /// Whether other peers still need something from this one. A leaving peer asks after every change, so it stops at the first such slot.
+    var isNeededByOthers: Bool { hasUnreportedMisses || state.withLock { $0.machine.hasOwedSlots } }
 
     // MARK: Inputs from event loops
 
@@ -117,8 +124,8 @@ final class Replicator: Sendable {
     func run(_ core: LocalPeer) async {
         while !Task.isCancelled {
             tick(core)
-            tickVoters(core)
-            let isBusy = state.withLock { $0.machine.isBusy || $0.voters.contains { $0.machine.isBusy } }
+            core.voters.tick(core)
+            let isBusy = core.voters.isBusy || state.withLock { $0.machine.isBusy }
             try? await Task.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
         }
     }
@@ -135,10 +142,8 @@ final class Replicator: Sendable {
     /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.
     func startOver(as me: PeerID, _ core: LocalPeer) {
         state.withLock { state in
-            state.me = me
             state.machine.startOver(as: me)
             core.lease.startOver(as: me)
-            for position in state.voters.indices { startOver(&state.voters[position], as: me) }
             for slot in Slot.all {
                 core.store.forget(slot)
                 held[slot] = 0
@@ -175,7 +180,7 @@ final class Replicator: Sendable {
 
     /// Discards a slot's entries of some caches, and frees the slot if no machine has a copy of it any more.
     func forget(_ slot: Slot, _ state: State, _ core: LocalPeer, where isGone: (UntypedCache) -> Bool) {
-        guard holds(slot) || state.voters.contains(where: { $0.machine.held.contains(slot) }) else {
+        guard holds(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
             return core.store.forget(slot)
         }
         let gone = Set(core.caches.filter(isGone).map(\.index))  // Used only for lookups.

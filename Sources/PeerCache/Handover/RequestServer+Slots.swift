@@ -19,9 +19,7 @@ extension RequestServer {
     /// Answered only under the same placement: from then on this peer takes nothing more as owner of slots that it lost.
     private func claim(_ request: WireRequest, _ connection: PeerConnection) throws(WireError) {
         let (slots, isMissed) = try PageReader.claim(request.value)
-        let placement = request.placement, asker = connection.peer
-        let patience = request.deadlineMilliseconds == 0 ? Int64.max / 2 : Int64(request.deadlineMilliseconds) * 1_000_000
-        let deadline = ClusterClock.monotonicNanoseconds &+ patience
+        let placement = request.placement, asker = connection.peer, deadline = deadline(of: request)
         answerLater(request, connection) {
             guard self.peer.table.routing.digest == placement else { return nil }
             if isMissed { self.peer.replicator.handle(.missed(slots, reportedBy: asker), self.peer) }
@@ -33,10 +31,17 @@ extension RequestServer {
 
     private func seal(_ request: WireRequest, _ connection: PeerConnection) throws(WireError) {
         let (seal, scheme) = try PageReader.seal(request.value, placement: request.placement)
-        answerLater(request, connection) {
-            guard let answer = self.peer.replicator.answer(seal, scheme, self.peer) else { return nil }
-            return PageWriter.sealAnswer(answer, floors: self.peer.slotExchange.clearedCaches, tags: self.peer.store.tagRemovals)
+        let reply = Reply(id: request.id, connection: connection)
+        peer.voters.answer(seal, scheme, until: deadline(of: request), peer) { [peer] answer in
+            guard let answer else { return reply.refuse(.notOwner, digest: peer.table.routing.digest) }
+            let bytes = PageWriter.sealAnswer(answer, floors: peer.slotExchange.clearedCaches, tags: peer.store.tagRemovals)
+            reply.send(ByteBuffer(bytes: bytes))
         }
+    }
+
+    /// The monotonic time in nanoseconds at which the sender of a request that has just arrived gives up.
+    private func deadline(of request: WireRequest) -> Int64 {
+        request.deadlineMilliseconds == 0 ? .max : ClusterClock.monotonicNanoseconds + Int64(request.deadlineMilliseconds) * 1_000_000
     }
 
     private func pull(_ request: WireRequest, _ connection: PeerConnection) throws(WireError) {

@@ -98,7 +98,7 @@ extension Metric {
             source: .read { source in
                 let counts = [
                     ("unsettled", source.slots.unsettled), ("owed", source.slots.owed), ("dirty", source.slots.dirty),
-                    ("silent", source.core.replicator.silentCount),
+                    ("silent", source.core.voters.silentCount),
                 ]
                 return counts.map { MetricSample(source.labels, $0, .gauge(Double($1))) }
             }),

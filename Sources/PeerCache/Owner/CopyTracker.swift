@@ -64,7 +64,7 @@ final class CopyTracker: Sendable {
                     self.sent(slots.slots, to: holder)
                 }
             }
-            let isRepaired = core.replicator.counts.dirty == 0
+            let isRepaired = !core.replicator.hasUnreportedMisses
             self.progress.withLock { $0.endRound(isComplete: isComplete && isRepaired) }
             self.isAsking.store(false, ordering: .releasing)
         }

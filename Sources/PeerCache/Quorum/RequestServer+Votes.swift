@@ -40,7 +40,7 @@ extension RequestServer {
         if let cache, !cache.takes(types: request.type) || cache.scheme != scheme {
             return reply.refuse(.incompatible)
         }
-        guard let votes = cache?.votes ?? peer.replicator.knownVotes(of: scheme) else { return abstain(request, reply) }
+        guard let votes = cache?.votes ?? peer.voters.knownVotes(of: scheme) else { return abstain(request, reply) }
         let hash = cache?.secret.hash(request.key) ?? peer.hash(request.key, cache: request.cache)
         let ballot = Ballot(request: request, cache: cache, hash: hash, votes: votes, reply: reply)
         cache?.counters.add(.served)

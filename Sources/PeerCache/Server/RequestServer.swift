@@ -267,7 +267,7 @@ final class RequestServer: PeerRequestHandler {
     }
 
     /// Does something in a task that takes long; here and now, when too many do already: neither loads that wait nor a busy connection
-    /// may keep a peer from claims and seals.
+    /// may keep a peer from claims.
     func beside(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
         let isEntered = callers.withLock { callers in
             guard callers[connection.id, default: Caller()].besideCount < Self.besidePerPeerMax else { return false }

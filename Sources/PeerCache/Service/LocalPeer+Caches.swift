@@ -59,7 +59,7 @@ extension LocalPeer {
             do throws(PeerCacheError) { index = try place(name, options, types) } catch { problem = error }
         }
         // Alone a fast cache keeps what a strict one promises.
-        let votes = problem == nil && !life.isAlone ? options.scheme.flatMap { replicator.votes(of: $0) } : nil
+        let votes = problem == nil && !life.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
         let (cache, isNew) = registered.withLock { registered in
             let isSame = registered.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
             if let existing = registered.byName[name], !isSame || !types.replaces(existing.types) {
@@ -159,10 +159,10 @@ extension LocalPeer {
                 "cache \"\(name)\" with copies \(scheme.copies), readFrom \(scheme.readFrom) and ackedBy \(scheme.ackedBy) cannot lose a "
                     + "peer, and strictResetAfter is nil; set it, or use 3, 2 and 2")
         }
-        guard replicator.votes(of: scheme) != nil else {
+        guard voters.votes(of: scheme) != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\": strict caches have \(Replicator.schemesMax) combinations of copies, readFrom and ackedBy already, which is "
+                "cache \"\(name)\": strict caches have \(VoterDriver.schemesMax) combinations of copies, readFrom and ackedBy already, which is "
                     + "the limit; use one of those")
         }
     }

@@ -32,6 +32,7 @@ final class LocalPeer: Sendable {
     let updater = PlacementUpdater()
     let placementGate = PlacementGate()
     let replicator: Replicator
+    let voters: VoterDriver
     let lease: LeaseKeeper
     /// Runs the loaders of all caches. One that ignores cancellation counts until it ends.
     let loaders: TaskOwner
@@ -101,7 +102,8 @@ final class LocalPeer: Sendable {
         near = NearStore(limits: .init(entriesMax: max(16, validated.nearBytes / 128), costMax: validated.nearBytes))
         coherence = NearCoherence(
             near: near, directory: directory, table: table, clock: clock, counters: counters, bytesMax: validated.sharerBytes)
-        replicator = Replicator(me: me, configuration: validated.replica, voters: validated.voters)
+        replicator = Replicator(me: me, configuration: validated.replica)
+        voters = VoterDriver(me: me, configuration: validated.voters)
         // The failure detector suspects a member for at least this long before it declares the member dead.
         let suspicion = validated.transport.gossip.period * validated.transport.gossip.suspicionFactor
         lease = LeaseKeeper(me: me, duration: suspicion, isolationTimeout: configuration.isolationTimeout)

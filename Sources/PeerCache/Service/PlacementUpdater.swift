@@ -38,7 +38,7 @@ final class PlacementUpdater: Sendable {
         let isChange = isNew && !core.isObserver
         let effects = isChange ? core.replicator.decide(input(routing, core), core) : []
         // Under the former placement nobody votes any more when the new one is seen.
-        let votes = isChange && isForVoters ? core.replicator.decideVotes(routing.placement, present: routing.present, core) : []
+        let votes = isChange && isForVoters ? core.voters.decide(routing.placement, present: routing.present, core) : []
         let old = core.table.routing.placement, new = routing.placement
         let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
         core.table.publish(routing)
@@ -46,7 +46,7 @@ final class PlacementUpdater: Sendable {
         // Their new owners do not know who has copies. After publishing: what is asked from now on is asked of them.
         core.near.suspect(moved)
         core.replicator.send(effects, core)
-        core.replicator.send(voting: votes, core)
+        core.voters.send(votes, core)
         core.journal.tick(core)
         core.pendingRemovals.tick(core)
     }
@@ -71,6 +71,7 @@ final class PlacementUpdater: Sendable {
     func startOver(as me: PeerID, _ core: LocalPeer) {
         lock.withLock { _ in
             core.table.publish(Routing(placement: .empty, me: me, view: nil))
+            core.voters.startOver(as: me, core)
             core.replicator.startOver(as: me, core)
         }
         core.near.removeAll()

@@ -24,7 +24,7 @@ package final class TaskOwner: Sendable {
 
     /// Starts a task; nil when the peer has stopped or too many run. Cancel it with ``cancel(_:)``.
     @discardableResult
-    package func start(_ body: @escaping @Sendable () async -> Void) -> UInt64? {
+    package func start(on executor: (any TaskExecutor)? = nil, _ body: @escaping @Sendable () async -> Void) -> UInt64? {
         #if Tracing
         let context = InstrumentationContext.current
         #endif
@@ -33,7 +33,7 @@ package final class TaskOwner: Sendable {
             state.next += 1
             let id = state.next
             // The task cannot end before it is in the table: ending takes the lock.
-            state.tasks[id] = Task.detached(priority: Task.currentPriority) {
+            state.tasks[id] = Task.detached(executorPreference: executor, priority: Task.currentPriority) {
                 #if Tracing
                 await InstrumentationContext.withValue(context) { await body() }
                 #else

@@ -151,14 +151,17 @@ package struct ReplicaMachine: Sendable {
     /// The number of slots that this peer has to take over or to copy.
     package var unsettledCount: Int {
         let maxCopies = maxCopies
-        return states.count { $0.phase == .takingOver || ($0.needsTransfer && $0.rank < maxCopies) }
+        // Indexing avoids a copy of each state, which would take most of the time.
+        return states.indices.count { states[$0].phase == .takingOver || (states[$0].needsTransfer && states[$0].rank < maxCopies) }
     }
 
     /// The number of slots that this peer keeps only until their new owner and replicas have them.
-    package var owedCount: Int {
-        if placement.isEmpty { return 0 }
-        let maxCopies = maxCopies
-        return states.count { $0.phase == .awaitingOwner && ($0.rank >= maxCopies || $0.rank > $0.copy?.rank ?? .max) }
+    package var owedCount: Int { placement.isEmpty ? 0 : states.indices.count(where: isOwed) }
+
+    package var hasOwedSlots: Bool { !placement.isEmpty && states.indices.contains(where: isOwed) }
+
+    private func isOwed(_ index: Int) -> Bool {
+        states[index].phase == .awaitingOwner && (states[index].rank >= maxCopies || states[index].rank > states[index].copy?.rank ?? .max)
     }
 
     /// The number of slots in which a replica missed a write and has not been told yet.

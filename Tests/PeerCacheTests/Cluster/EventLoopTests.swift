@@ -33,18 +33,51 @@ import Testing
         #expect(hasGoneOn)
     }
 
-    /// - Returns: whether `body` got something done while the lock of the machines was held.
+    @Test func takeoverReportsAndReadinessDoNotWaitForTheVoters() async throws {
+        try await withCluster(of: 1) { peers in
+            let peer = peers[0], core = peer.core
+            _ = peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
+            try await ScriptedPeer.join(peer, weight: 0) { _, connection in
+                // A placement change does wait for the voters.
+                try await eventually("the peer is placed") { core.table.routing.present.count == 1 }
+                let hasGoneOn = await whileTheMachinesAreBusy(core, onlyVoters: true) { done in
+                    // If each of these blocked a thread of the cooperative pool, none would be left for the report.
+                    for _ in 0..<200 { send(.seal, core, over: connection) { _ in } }
+                    send(.claim, core, over: connection) { answer in
+                        _ = (peer.readiness, peer.snapshot())
+                        if case .success = answer { done() }
+                    }
+                }
+                #expect(hasGoneOn)
+            }
+        }
+    }
+
+    @Test func sealRequestsAreRefusedWhenTheQueueIsFull() async throws {
+        let core = try CachePeer(configuration: testConfiguration()).core
+        let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
+        let isRefused = await whileTheMachinesAreBusy(core, onlyVoters: true) { done in
+            // The first request may have left the queue to wait for the lock.
+            for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
+                core.voters.answer(Seal(placement: 0, slots: SlotSet()), scheme, until: .max, core) { if $0 == nil { done() } }
+            }
+        }
+        #expect(isRefused)
+    }
+
+    /// - Returns: whether `body` got something done while the locks of the machines were held.
     private func whileTheMachinesAreBusy(
-        _ core: LocalPeer, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
+        _ core: LocalPeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
     ) async -> Bool {
         await withCheckedContinuation { continuation in
             // A thread of its own: tasks wait for the lock too, and may be as many as there are threads for them.
             Thread.detachNewThread {
                 let done = DispatchSemaphore(value: 0)
-                let isDone = core.replicator.state.withLock { _ in
+                func run() -> Bool {
                     body { done.signal() }
                     return done.wait(timeout: .now() + .seconds(10)) == .success
                 }
+                let isDone = core.voters.state.withLock { _ in onlyVoters ? run() : core.replicator.state.withLock { _ in run() } }
                 continuation.resume(returning: isDone)
             }
         }

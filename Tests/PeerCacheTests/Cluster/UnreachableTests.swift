@@ -80,4 +80,18 @@ import Testing
                 core.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: core.table.routing.digest, until: .max, core) != nil)
         }
     }
+
+    @Test func expiredSealRequestsAreNotAnswered() async throws {
+        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), scheme = try #require(options.scheme)
+        try await withTestCluster(3, prepare: { _ = $0.cache("strict", key: Int.self, value: Int.self, options: options) }) { cluster in
+            let core = cluster.peers[0].core, seal = Seal(placement: core.table.routing.digest, slots: SlotSet(), isQuery: true)
+            func answer(until deadline: Int64) async -> SealAnswer? {
+                await withCheckedContinuation { continuation in
+                    core.voters.answer(seal, scheme, until: deadline, core) { continuation.resume(returning: $0) }
+                }
+            }
+            #expect(await answer(until: 0) == nil)
+            #expect(await answer(until: .max) != nil)
+        }
+    }
 }
