@@ -85,10 +85,12 @@ extension FastCache {
     /// Asks the owner; if it is silent, the other holders; at last the loader here.
     func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
         let kind = CallerOperation.Kind.read(loads: cache.loader != nil || offers, isPatient: !offers && needsAnswer)
+        var isRetry = false
         return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
+            defer { isRetry = true }
             switch step {
             case .ask(let owner) where owner == routing.me: return try await readHere(key, offers: offers)
-            case .ask(let owner): return try await read(key, at: owner, routing, offers: offers)
+            case .ask(let owner): return try await read(key, at: owner, routing, offers: offers, retryUntil: isRetry ? deadline : nil)
             case .askCopies(let silent):
                 if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(.found(found)) }
                 return .failed(.heldNowhere(isReached: peer.isReached(silent)))
@@ -123,8 +125,17 @@ extension FastCache {
         return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: offers || cache.loader != nil)
     }
 
-    private func read(_ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
-        switch await ask(owner, about: key, flags: offers ? .loads : cache.loader == nil ? .none : .mayLoad) {
+    /// - Parameter deadline: The deadline of the call if this request is a retry. It applies unless the read may have to wait for a loader.
+    private func read(
+        _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, retryUntil deadline: Deadline?
+    ) async throws -> KeyClient.Attempt<ReadOutcome> {
+        let flags: RequestFlags = offers ? .loads : cache.loader == nil ? .none : .mayLoad, deadline = flags == .none ? deadline : nil
+        var answer = await ask(owner, about: key, flags: flags, deadline: deadline)
+        // An owner that is responsive is waiting for a load of which this peer knows nothing, such as another caller's `getOrLoad`.
+        if let deadline, case .failure(.timedOut) = answer, await peer.request(.readClock, to: owner, Patience(deadline.remaining)) != nil {
+            answer = await ask(owner, about: key)
+        }
+        switch answer {
         case .success(let response):
             // A peer of an earlier version does not say why.
             if response.status != .ok { cache.trail.note(key.hash, .absent, response.miss.map { MissReason($0) }) }
