@@ -120,6 +120,7 @@ extension SimulatedReplicas {
 
     mutating func replay(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int) {
         guard peers[index].isAlive else { return }
+        guard holdsLease(index) else { return removedOlder(index, entry, tries, isDone: false) }
         let key = entry.key.withUnsafeBytes(Self.key)
         let owner = peers[index].placement.owner(of: slot(key)).flatMap { id in peers.firstIndex { $0.id == id } }
         if let owner { send(index, owner, .removeOlder(entry, tries: tries)) }

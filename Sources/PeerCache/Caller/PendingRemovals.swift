@@ -197,6 +197,8 @@ final class PendingRemovals: Sendable {
                 let key = cache.key(key.bytes)
                 cache.noteInvalidation(of: key, at: try await cache.consistency.write(.tombstone(), to: key).stamp)
             case .older(let key, let stamp):
+                // The owner may be cut off together with this peer, and its confirmation would mean nothing to its successor.
+                guard core.isObserver || core.lease.isHeld else { return false }
                 do {
                     _ = try await FastCache(cache: cache).write(.tombstone(), to: cache.key(key.bytes), olderThan: stamp)
                 } catch let error as PeerCacheError where error.code == .incompatibleCache {

@@ -38,7 +38,8 @@ final class WriteJournal: Sendable {
     /// Called every 100 ms and when members change: asks owners that are there how far they are, and has the next owners told of what those wrote that
     /// are gone.
     ///
-    /// - Parameter wasDeclaredDead: If connections are refused, the other members can declare this peer dead before its lease has lapsed.
+    /// - Parameter wasDeclaredDead: Replays all entries, as a lapsed lease does. If connections are refused, the other members can declare
+    ///   this peer dead before its lease has lapsed.
     func tick(_ core: LocalPeer, wasDeclaredDead: Bool = false) {
         let view = core.table.routing.view, generation = core.lease.generation
         let holdsLease = !wasDeclaredDead && (core.isObserver || core.lease.isHeld)

@@ -39,4 +39,21 @@ import Testing
             }
         }
     }
+
+    /// The owner could be in the same minority, and would then confirm the replay although the majority never sees the write.
+    @Test func callerWithoutLeaseKeepsItsReplaysFromAnOwnerThatStillServes() async throws {
+        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+            let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
+            let core = caller.core, cache = Self.rows(caller).core
+            let number = try #require((0..<1_000).first { core.table.routing.owner(cache.hash($0.keyBytes)) == owner.core.me })
+            caller.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [caller.address].compactMap(\.self)) }
+            try await eventually("the caller's lease has lapsed") { !core.lease.isHeld }
+
+            core.pendingRemovals.remember(.older(HeldKey(cache.key(number.keyBytes), of: cache), than: core.mint(above: .zero)))
+            #expect(await !core.pendingRemovals.drain(core, within: .seconds(1)))
+            try await cluster.heal()
+            try await eventually("the replay is confirmed") { core.pendingRemovals.isIdle }
+        }
+    }
 }
