@@ -44,12 +44,14 @@ final class CopyTracker: Sendable {
 
     /// Called every 100 ms: asks the holders whether they have what was sent to them.
     func tick(_ core: LocalPeer) {
+        // Taken first, because a round that ended after it had been read would be checked again in the name of the next one.
+        guard !isAsking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let copies = progress.withLock { progress in
             // Minted under the lock: whoever begins a write after this gets a higher stamp.
             progress.beginRound(clock: core.clock.mint(above: 0))
             return progress.sentInRound
         }
-        guard let copies, !isAsking.exchange(true, ordering: .acquiringAndReleasing) else { return }
+        guard let copies else { return isAsking.store(false, ordering: .releasing) }
         let isStarted = core.tasks.start {
             var isComplete = true
             for (holder, slots) in copies {

@@ -151,9 +151,13 @@ struct KeyOwner: KeyHolder {
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
     func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = peer.lease.generation
-        let side = options.ackedBy == 1 && options.copies > 1 ? peer.copies.began() : nil
+        // A tracked write holds up the tracking of all others, so it is not tracked while it waits for a key lock or for the tier.
+        var side: Int?
         defer { if let side { peer.copies.ended(side) } }
-        let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn) { store(write, to: key) }
+        let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn) {
+            if options.ackedBy == 1, options.copies > 1 { side = peer.copies.began() }
+            return store(write, to: key)
+        }
         guard case .copy(let count, let isRequired) = stored.step else { return stored }
         if count == 0 {
             send(write.content, of: key, stamp: stored.stamp, to: stored.others)
@@ -170,6 +174,7 @@ struct KeyOwner: KeyHolder {
                 throw PeerCacheError(.indeterminate, "The key's owner lost contact with the cluster before the write was acknowledged.")
             }
         }
+        if let side = side.take() { peer.copies.ended(side) }
         await cache.waitForTier(key)
         return stored
     }
