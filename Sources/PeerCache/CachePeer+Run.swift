@@ -244,10 +244,8 @@ extension CachePeer {
 
     private var causeOfFailedHandoff: String {
         if Task.isCancelled { return "the task of run() was cancelled; stop() hands over" }
-        let strictSlots = core.voters.owedCount
-        guard strictSlots > 0, !core.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
-        return "\(strictSlots) slots of strict caches did not get all their new voters within `handOverTimeout`; "
-            + "check the other peers' readiness for a lost quorum"
+        guard core.voters.owedCount > 0, !core.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
+        return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
     /// Of caches with more copies, others have them.

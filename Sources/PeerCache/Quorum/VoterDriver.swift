@@ -6,7 +6,7 @@ internal import Synchronization
 ///
 /// The machines can compute for seconds if members change faster than the voters can follow, or if slots have lost their quorum. They
 /// therefore have their own lock and run on their own queue, so that neither primary-backup caches nor the application's tasks wait
-/// for them. The lock is taken before the ``Replicator``'s, never after it.
+/// for them. Only a placement change waits for the step in progress. The lock is taken before the ``Replicator``'s, never after it.
 final class VoterDriver: Sendable {
     /// The machine of one scheme.
     struct Voter: Sendable {

@@ -36,7 +36,6 @@ import Testing
     @Test func takeoverReportsAndReadinessDoNotWaitForTheVoters() async throws {
         try await withCluster(of: 1) { peers in
             let peer = peers[0], core = peer.core
-            _ = peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
             try await ScriptedPeer.join(peer, weight: 0) { _, connection in
                 // A placement change does wait for the voters.
                 try await eventually("the peer is placed") { core.table.routing.present.count == 1 }
@@ -45,7 +44,7 @@ import Testing
                     for _ in 0..<200 { send(.seal, core, over: connection) { _ in } }
                     send(.claim, core, over: connection) { answer in
                         _ = (peer.readiness, peer.snapshot())
-                        if case .success = answer { done() }
+                        if case .success(let response) = answer, response.status == .ok { done() }
                     }
                 }
                 #expect(hasGoneOn)

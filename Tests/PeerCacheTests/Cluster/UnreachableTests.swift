@@ -83,7 +83,9 @@ import Testing
 
     @Test func expiredSealRequestsAreNotAnswered() async throws {
         let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), scheme = try #require(options.scheme)
-        try await withTestCluster(3, prepare: { _ = $0.cache("strict", key: Int.self, value: Int.self, options: options) }) { cluster in
+        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
+            _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
+        } _: { cluster in
             let core = cluster.peers[0].core, seal = Seal(placement: core.table.routing.digest, slots: SlotSet(), isQuery: true)
             func answer(until deadline: Int64) async -> SealAnswer? {
                 await withCheckedContinuation { continuation in
