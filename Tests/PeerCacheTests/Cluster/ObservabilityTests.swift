@@ -152,8 +152,10 @@ import Testing
         let log = RecordedLog()
         try await withCluster(of: 1, configure: { $0.logger = log.logger }) { peers in
             let seed = try #require(peers[0].address)
-            try await runAlone(testConfiguration(seeds: [seed])) { _ in
+            try await runAlone(testConfiguration(seeds: [seed])) { other in
                 try await eventually("joined") { log.lines.contains { $0.contains("peer joined") } }
+                // A peer announces its departure only to the members that it knows.
+                try await eventually("the other peer has joined") { other.snapshot().memberCount == 2 && other.readiness.isReady }
             }
             try await eventually("left") { log.lines.contains { $0.contains("peer left") || $0.contains("peer is leaving") } }
             #expect(!log.lines.contains { $0.contains("a secret of the tests") })
