@@ -129,12 +129,11 @@ extension FastCache {
     private func read(
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, retryUntil deadline: Deadline?
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
-        let flags: RequestFlags = offers ? .loads : cache.loader == nil ? .none : .mayLoad, deadline = flags == .none ? deadline : nil
-        var answer = await ask(owner, about: key, flags: flags, deadline: deadline)
-        // An owner that is responsive is waiting for a load of which this peer knows nothing, such as another caller's `getOrLoad`.
-        if let deadline, case .failure(.timedOut) = answer, await peer.request(.readClock, to: owner, Patience(deadline.remaining)) != nil {
-            answer = await ask(owner, about: key)
-        }
+        let flags: RequestFlags = offers ? .loads : cache.loader == nil ? .none : .mayLoad
+        let answer =
+            if let deadline, flags == .none { await ask(owner, about: key, probingAt: deadline) } else {
+                await ask(owner, about: key, flags: flags)
+            }
         switch answer {
         case .success(let response):
             // A peer of an earlier version does not say why.
@@ -243,6 +242,23 @@ extension FastCache {
             try Task.checkCancellation()
         }
         return nil
+    }
+
+    /// Asks the owner for a key, and gives up at the deadline unless the owner answers a probe. A responsive owner may be waiting for a load
+    /// of which this peer knows nothing, such as another caller's `getOrLoad`.
+    private func ask(_ owner: PeerID, about key: HashedKey, probingAt deadline: Deadline) async -> Result<PeerResponse, PeerCallError> {
+        await withTaskGroup(of: Result<PeerResponse, PeerCallError>?.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { await ask(owner, about: key) }
+            group.addTask {
+                try? await Task.sleep(for: .nanoseconds(deadline.nanoseconds - ClusterClock.monotonicNanoseconds))
+                if Task.isCancelled { return nil }
+                let response = await peer.request(.readClock, to: owner, Patience(deadline.remaining))
+                return response == nil && !Task.isCancelled ? .failure(.timedOut) : nil
+            }
+            for await case let answer? in group { return answer }
+            return .failure(.cancelled)
+        }
     }
 
     private func ask(
