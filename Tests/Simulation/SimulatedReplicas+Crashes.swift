@@ -120,14 +120,13 @@ extension SimulatedReplicas {
 
     mutating func replay(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int) {
         guard peers[index].isAlive else { return }
-        guard holdsLease(index) else { return removedOlder(index, entry, tries, isDone: false) }
         let key = entry.key.withUnsafeBytes(Self.key)
         let owner = peers[index].placement.owner(of: slot(key)).flatMap { id in peers.firstIndex { $0.id == id } }
         if let owner { send(index, owner, .removeOlder(entry, tries: tries)) }
     }
 
     mutating func removedOlder(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int, isDone: Bool) {
-        if isDone { return figures.replays += 1 }
+        if isDone, holdsLease(index) { return figures.replays += 1 }
         if tries < 1_000 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
     }
 

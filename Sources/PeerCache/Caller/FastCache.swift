@@ -125,7 +125,7 @@ extension FastCache {
         return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: offers || cache.loader != nil)
     }
 
-    /// - Parameter deadline: The deadline of the call if this request is a retry. It applies unless the read may have to wait for a loader.
+    /// - Parameter deadline: The deadline of the call if this request is a retry. A read without a loader probes the owner then.
     private func read(
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, retryUntil deadline: Deadline?
     ) async throws -> KeyClient.Attempt<ReadOutcome> {

@@ -137,7 +137,9 @@ final class PendingRemovals: Sendable {
 
     /// Called every 100 ms.
     func tick(_ core: LocalPeer) {
-        while let first = next() {
+        // An item that fails at once is queued again at once, so the loop needs its own bound.
+        for _ in 0..<Self.runningMax {
+            guard let first = next() else { return }
             let isStarted = core.tasks.start {
                 var item: (Item, number: UInt64)? = first
                 while let (removed, number) = item {
@@ -197,13 +199,13 @@ final class PendingRemovals: Sendable {
                 let key = cache.key(key.bytes)
                 cache.noteInvalidation(of: key, at: try await cache.consistency.write(.tombstone(), to: key).stamp)
             case .older(let key, let stamp):
-                // The owner may be cut off together with this peer, and its confirmation would mean nothing to its successor.
-                guard core.isObserver || core.lease.isHeld else { return false }
                 do {
                     _ = try await FastCache(cache: cache).write(.tombstone(), to: cache.key(key.bytes), olderThan: stamp)
                 } catch let error as PeerCacheError where error.code == .incompatibleCache {
                     return true  // a deploy has changed the cache: the next owner has nothing of it that can be read
                 }
+                // Without a lease, the owner may be cut off together with this peer, so its successor has to be told as well.
+                guard core.isObserver || core.lease.isHeld else { return false }
                 core.counters.add(.journalReplays)
             case .tags: try await removeTags(of: cache)
             case .cache: try await cache.removeAll()

@@ -44,7 +44,7 @@ final class CopyTracker: Sendable {
 
     /// Called every 100 ms: asks the holders whether they have what was sent to them.
     func tick(_ core: LocalPeer) {
-        // Taken first, because a round that ended after it had been read would be checked again in the name of the next one.
+        // The flag is set before the round is read, because a check of a round that has just ended would complete the next one.
         guard !isAsking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let copies = progress.withLock { progress in
             // Minted under the lock: whoever begins a write after this gets a higher stamp.

@@ -41,7 +41,7 @@ import Testing
     }
 
     /// The owner could be in the same minority, and would then confirm the replay although the majority never sees the write.
-    @Test func callerWithoutLeaseKeepsItsReplaysFromAnOwnerThatStillServes() async throws {
+    @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
             let core = caller.core, cache = Self.rows(caller).core
