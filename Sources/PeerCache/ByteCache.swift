@@ -1,6 +1,7 @@
 package import NIOCore
 package import PeerCacheCore
 internal import PeerCacheTransport
+internal import Synchronization
 
 /// Names the module's `Change` within ``ByteCache``, whose own type of that name hides it.
 typealias CacheChange = Change
@@ -67,6 +68,9 @@ package struct ByteCache: Sendable {
 
     /// Whether the cache was registered with a loader in this process.
     package var loads: Bool { core.loader != nil }
+
+    /// The number of reads in this process that returned a miss because the key's owner did not answer.
+    package var unansweredReads: Int { core.unansweredReads.load(ordering: .relaxed) }
 
     /// The value of a key. Loads it if its owner has a loader.
     package func get(_ key: [UInt8]) async throws -> Held? {

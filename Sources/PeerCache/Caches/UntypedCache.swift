@@ -40,6 +40,8 @@ final class UntypedCache: Sendable {
     /// For what may load on another peer.
     let loadPatience: Patience
     let hasWarnedOfSize = Atomic(false), hasWarnedOfTags = Atomic(false)
+    /// The number of reads that returned a miss because no peer that could have the value answered.
+    let unansweredReads = Atomic(0)
     /// Whether this peer has stored a value that a loader produced, on this peer or on another one.
     let hasStoredLoadedValue = Atomic(false)
     /// Options that hold if any registration has set them: see ``adopt(_:)``.

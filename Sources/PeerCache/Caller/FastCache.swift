@@ -2,6 +2,7 @@ internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
+internal import Synchronization
 
 /// The way of an operation at its caller, in fast caches: to the key's owner, and on to its successor if it has gone. ``CallerOperation`` decides, and
 /// ``run(_:_:_:)`` does what it says; below are the requests of reads, writes and changes.
@@ -108,8 +109,8 @@ extension FastCache {
 
     /// Nobody has said that the key has no value.
     private func checkAnswered() throws {
-        guard needsAnswer else { return }
-        throw PeerCacheError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers")
+        if needsAnswer { throw PeerCacheError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers") }
+        if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
     }
 
     /// This peer is the owner.

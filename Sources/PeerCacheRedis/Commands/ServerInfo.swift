@@ -16,6 +16,10 @@ struct ServerInfo {
     /// Those of the databases' caches on this peer.
     private func caches() -> [PeerSnapshot.Cache] { server.databases.compactMap { snapshot?.caches[$0.name] } }
 
+    private var failedReads: Int {
+        server.databases.reduce(server.readFailures.count.load(ordering: .relaxed)) { $0 + $1.store.unansweredReads }
+    }
+
     private var sections: [(name: String, lines: [(String, String)])] {
         let uptime = max(0, ClusterClock.monotonicNanoseconds - server.started) / 1_000_000_000, caches = caches()
         func sum(_ counter: (PeerSnapshot.Cache) -> UInt64) -> String { "\(caches.reduce(0) { $0 &+ counter($1) })" }
@@ -51,7 +55,7 @@ struct ServerInfo {
                     ("rejected_connections", "\(server.connectionsRefused.load(ordering: .relaxed))"),
                     ("keyspace_hits", sum { $0.nearHits &+ $0.ownHits &+ $0.peerHits }), ("keyspace_misses", sum { $0.misses }),
                     ("evicted_keys", count(\.evictions)), ("expired_keys", count(\.expiries)),
-                    ("reads_failed", "\(server.readFailures.count.load(ordering: .relaxed))"),
+                    ("reads_failed", "\(failedReads)"),
                 ]
             ),
             ("Replication", [("role", "master"), ("connected_slaves", "0")]),

@@ -19,6 +19,8 @@ final class CacheStore: KeyStore {
 
     var loads: Bool { cache.loads || hasLoadFailed.load(ordering: .relaxed) }
 
+    var unansweredReads: Int { cache.unansweredReads }
+
     func get(_ key: [UInt8]) async throws -> HeldValue? {
         try await cache.waitToRead([key])
         return try await cache.get(key).map { expiry.value($0, readAt: cache.now) }

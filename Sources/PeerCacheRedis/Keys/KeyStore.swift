@@ -61,6 +61,8 @@ protocol KeyLocks: Sendable {
 protocol KeyStore: Sendable {
     /// Whether reads of missing keys are known to run a loader.
     var loads: Bool { get }
+    /// The number of reads that returned a miss instead of an error, because the key's owner did not answer.
+    var unansweredReads: Int { get }
     func get(_ key: [UInt8]) async throws -> HeldValue?
     /// In the order of the keys.
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?]
@@ -105,6 +107,8 @@ protocol KeyStore: Sendable {
 }
 
 extension KeyStore {
+    var unansweredReads: Int { 0 }
+
     /// As ``change(_:_:)``. A value that is too long for the key's owner, which may take less than this peer, removes the old one as it does here.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {
         var staysWhenFull = false
