@@ -259,7 +259,7 @@ struct HandOverTests {
                     return position.isMultiple(of: 2) ? held == nil : held?.bytes == .init(string: "new \(key)")
                 }
             }
-            #expect(peers[1].core.counters.value(.bytesPulled) > pulled)
+            try await eventually("the transfer is counted") { peers[1].core.counters.value(.bytesPulled) > pulled }
             try await eventually("nothing left to do") { peers.allSatisfy { $0.readiness.isReady } }
         }
     }
