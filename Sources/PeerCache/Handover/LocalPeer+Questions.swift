@@ -157,16 +157,24 @@ extension LocalPeer {
         return 0
     }
 
-    /// Whether a slot can be compared with other holders now: this peer has fetched all of it.
-    var isComparable: (Slot) -> Bool {
+    /// Runs a comparison, which skips the slots that are not comparable now.
+    ///
+    /// - Returns: `nil` if it skipped a slot on which this peer votes, so that the comparison has to be repeated. The transfer that makes
+    ///   a slot comparable again repairs only the primary-backup caches.
+    func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
         let votes = caches.compactMap(\.votes), digest = table.routing.digest
-        return { [replicator] slot in
-            replicator.isComparable(slot, isVoting: votes.contains { $0.contains(slot, placement: digest) })
+        var hasSkippedVote = false
+        let result = body { slot in
+            let isVoting = votes.contains { $0.contains(slot, placement: digest) }
+            let isComparable = replicator.isComparable(slot, isVoting: isVoting)
+            if isVoting, !isComparable { hasSkippedVote = true }
+            return isComparable
         }
+        return hasSkippedVote ? nil : result
     }
 
     private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Answer {
-        let summaries = slotExchange.summaries(of: buckets, for: other, isComparable: isComparable)
+        guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
         if summaries.isEmpty { return .differ([]) }
         // On a connection that takes no bytes these requests would fill the queue, and leave no room for the application's calls.
         guard let connection = directory.connection(to: other), !connection.isStalled else { return .none }

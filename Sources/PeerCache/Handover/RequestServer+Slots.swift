@@ -70,11 +70,12 @@ extension RequestServer {
     private func compare(_ request: WireRequest, _ connection: PeerConnection) throws(WireError) {
         let others = try PageReader.compare(request.value)
         answerLater(request, connection) { [peer] in
-            PageWriter.differences(peer.slotExchange.differences(from: others, of: connection.peer, isComparable: peer.isComparable))
+            peer.comparing { PageWriter.differences(peer.slotExchange.differences(from: others, of: connection.peer, isComparable: $0)) }
         }
     }
 
-    /// Answers in a task: the replicator's lock may be held for long, and the event loop has pings to answer. Nil: under another placement.
+    /// Answers in a task: the replicator's lock may be held for long, and the event loop has pings to answer. If `answer` returns
+    /// `nil`, the request is refused and its sender asks again later.
     private func answerLater(_ request: WireRequest, _ connection: PeerConnection, _ answer: @escaping @Sendable () -> [UInt8]?) {
         let reply = Reply(id: request.id, connection: connection)
         beside(connection) {
