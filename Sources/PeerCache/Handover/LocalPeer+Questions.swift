@@ -5,8 +5,8 @@ internal import PeerCacheTransport
 /// What the ``ReplicaMachine`` asks other peers, and what is done with their answers.
 extension LocalPeer {
     private static let questionPatience = Patience(.seconds(2))
-    /// A takeover cannot go on without its reports and pages. If they timed out as soon, an overloaded member would spend all its time
-    /// on answers that nobody waits for any more.
+    /// A takeover cannot go on without its reports and pages, nor a voter without its seals. If they timed out as soon, an overloaded
+    /// member would spend all its time on answers that nobody waits for any more.
     private static let transferPatience = Patience(.seconds(10))
     /// Attempts to get a value that is too long for a page.
     private static let fetchesMax = 5
@@ -110,7 +110,7 @@ extension LocalPeer {
         case .seal(let seal):
             guard
                 let response = await request(
-                    .seal, PageWriter.seal(seal, scheme), placement: seal.placement, to: other, Self.questionPatience)
+                    .seal, PageWriter.seal(seal, scheme), placement: seal.placement, to: other, Self.transferPatience)
             else { return .none }
             if response.status == .notOwner { return .disagrees }
             guard response.status == .ok else { return .none }

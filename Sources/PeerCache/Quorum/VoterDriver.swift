@@ -38,6 +38,8 @@ final class VoterDriver: Sendable {
     private let configuration: VoterConfiguration
     private let summary = Lock(Summary())
     private let executor = QueueExecutor(label: "peercache.voters")
+    /// A transfer takes many round trips, and each would otherwise wait behind all queued seals.
+    private let transferExecutor = QueueExecutor(label: "peercache.voters.transfers")
     private let queuedSeals = Atomic(0)
     private let isTickScheduled = Atomic(false)
 
@@ -211,6 +213,7 @@ final class VoterDriver: Sendable {
         for effect in effects {
             switch effect {
             case .call(let id, let question, let other):
+                let executor = if case .pull = question { transferExecutor } else { executor }
                 let task = core.tasks.start(on: executor) {
                     self.handle(.answered(id, await core.ask(question, scheme, of: other)), scheme, core)
                 }
