@@ -67,8 +67,10 @@ package struct VoterList: Hashable, Sendable {
     /// The same for the same voters, and hardly ever for others. Cheaper to hash than they are.
     let votersSum: UInt64
 
-    /// Lists are grouped by the hundred thousand when members change.
-    package func hash(into hasher: inout Hasher) { hasher.combine(votersSum ^ since ^ entered) }
+    /// A cheap hash, because lists are grouped by the hundred thousand when members change.
+    var fingerprint: UInt64 { ((votersSum &* 31 &+ since) &* 31 &+ entered) &* 31 &+ (closers.last ?? 0) &+ (votedAt.last ?? 0) }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(fingerprint) }
 
     mutating func hear(since other: UInt64) { since = since == 0 || other == 0 ? 0 : max(since, other) }
 }
@@ -86,14 +88,20 @@ package struct OpenLists: Hashable, Sendable {
     /// Takes over what another peer tells. A list is closed only if all say so.
     /// - Returns: whether that changes what is open.
     @discardableResult package mutating func hear(_ list: VoterList) -> Bool {
-        guard let position = lists.firstIndex(where: { $0.voters == list.voters }) else {
-            lists.append(VoterList(voters: list.voters, since: list.since, closers: list.closers))
+        // This runs for every list of every slot in a seal, so it avoids copying lists and comparing their voters.
+        guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
+            // The copy shares its arrays with the other slots of the list, which makes comparing them cheap.
+            var heard = list
+            (heard.entered, heard.voted, heard.votedAt) = (0, [], [])
+            lists.append(heard)
             return true
         }
         lists[position].hear(since: list.since)
+        if lists[position].closers.isEmpty { return false }
         let known = lists[position].closers
+        if known == list.closers, known.count <= VoterList.placementsMax { return false }
         var closers: [UInt64] = []
-        if !known.isEmpty, !list.closers.isEmpty {
+        if !list.closers.isEmpty {
             closers = known + list.closers.filter { !known.contains($0) }
             if closers.count > VoterList.placementsMax { closers = [] }
         }
@@ -102,8 +110,12 @@ package struct OpenLists: Hashable, Sendable {
     }
 
     /// This peer leaves a placement.
-    /// - Parameter votedAt: clock of its last vote there; nil: it has not voted.
-    mutating func leave(_ voters: [PeerID], entered: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?) {
+    /// - Parameters:
+    ///   - votedAt: clock of its last vote there; nil: it has not voted.
+    ///   - shared: The lists that other slots have already left. Equal lists share their arrays, which makes comparing them cheap.
+    mutating func leave(
+        _ voters: [PeerID], entered: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
+    ) {
         let since = max(since, votedAt ?? 0)
         var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
         list.hear(since: since)
@@ -119,14 +131,14 @@ package struct OpenLists: Hashable, Sendable {
             list.votedAt = (list.votedAt + [votedAt]).suffix(VoterList.placementsMax)
         }
         lists.removeAll { $0.voters == list.voters }
-        lists.append(list)
+        lists.append(shared.insert(list).memberAfterInsert)
     }
 
     /// Leaves those in which this peer voted.
     mutating func dropUnvoted() { lists.removeAll { $0.voted.isEmpty } }
 
     /// This peer voted under a placement, after enough of these lists had been left.
-    mutating func close(by placement: UInt64) {
-        for position in lists.indices { lists[position].closers = [placement] }
+    mutating func close(by closers: [UInt64]) {
+        for position in lists.indices { lists[position].closers = closers }
     }
 }

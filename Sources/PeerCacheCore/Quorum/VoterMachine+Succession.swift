@@ -26,8 +26,8 @@ extension VoterMachine {
     private func recipients(_ slot: Slot) -> [PeerID] {
         let open = lists[slot.index].lists
         if open.isEmpty { return present }
-        let others = voters(slot) + open.flatMap(\.voters)
-        return present.filter { others.contains($0) }
+        let current = voters(slot)
+        return present.filter { peer in current.contains(peer) || open.contains { $0.voters.contains(peer) } }
     }
 
     /// Time between two rounds of questions. It grows with the time without a vote, as voters may be lost for good.
@@ -53,7 +53,7 @@ extension VoterMachine {
             for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
                 let part = all[start..<min(all.count, start + Seal.slotsMax)]
                 var groups = ListGroups()
-                for slot in part { for list in lists[slot.index].lists { groups.add(list, slot) } }
+                for slot in part { groups.add(lists[slot.index], slot) }
                 let set = SlotSet(part)
                 let seal = Seal(placement: placement.digest, slots: set, lists: groups.lists, since: since)
                 call(.seal(seal), of: peer, as: .seal(peer, set), &effects)

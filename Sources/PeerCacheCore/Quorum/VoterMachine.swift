@@ -96,14 +96,17 @@ package struct VoterMachine: Sendable {
         }
 
         mutating func note(_ open: OpenList) {
-            let slots = SlotSet(open.slots), sum = open.list.votersSum
+            let sum = open.list.votersSum
             var same = named.removeValue(forKey: sum) ?? []
-            for position in same.indices where same[position].list.voters == open.list.voters { same[position].slots.subtract(slots) }
+            for position in same.indices where same[position].list.voters == open.list.voters {
+                // Most lists have far fewer slots than a set has words.
+                for slot in open.slots { same[position].slots.remove(slot) }
+            }
             same.removeAll { $0.slots.isEmpty }
             if let position = same.firstIndex(where: { $0.list == open.list }) {
-                same[position].slots.formUnion(slots)
+                for slot in open.slots { same[position].slots.insert(slot) }
             } else {
-                same.append((open.list, slots))
+                same.append((open.list, SlotSet(open.slots)))
             }
             named[sum] = same
         }
@@ -191,8 +194,10 @@ package struct VoterMachine: Sendable {
         self.present = present
         if next.digest == placement.digest, !placement.isEmpty { return }
         let index = next.index(of: me)
+        let closers = [placement.digest]
+        var shared = Set<VoterList>()  // Used only for lookups.
         for slot in configuration.slots {
-            leave(slot)
+            leave(slot, closers: closers, shared: &shared)
             guard let index, next.isHolder(index, of: slot, copies: scheme.copies) else {
                 mine.remove(slot)
                 continue
@@ -224,16 +229,17 @@ package struct VoterMachine: Sendable {
     }
 
     /// Notes what may be going on under the placement that is about to go.
-    private mutating func leave(_ slot: Slot) {
+    private mutating func leave(_ slot: Slot, closers: [UInt64], shared: inout Set<VoterList>) {
         let isVoting = voting.contains(slot)
         if isVoting {
             // If this peer knows all that came before, only the lists in which it voted itself still matter.
             if knowing.contains(slot) { lists[slot.index].dropUnvoted() }
-            lists[slot.index].close(by: placement.digest)
+            lists[slot.index].close(by: closers)
         }
         guard isVoting || mayBeOpen.contains(slot) else { return }
         listed.insert(slot)
-        lists[slot.index].leave(voters(slot), entered: entered, since: since, placement.digest, votedAt: isVoting ? votedAt : nil)
+        lists[slot.index].leave(
+            voters(slot), entered: entered, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
     }
 
     // MARK: Other peers' questions
@@ -252,7 +258,7 @@ package struct VoterMachine: Sendable {
         answer.founding = founding.intersection(answer.voting)
         var groups = ListGroups()
         for slot in seal.slots.slots {
-            for list in lists[slot.index].lists { groups.add(list, slot) }
+            groups.add(lists[slot.index], slot)
             answer.forgotten.insert(slot, since: forgottenAt[slot.index])
         }
         answer.lists = groups.lists
@@ -283,19 +289,5 @@ package struct VoterMachine: Sendable {
         }
         listsChanged(changed)
         return true
-    }
-}
-
-/// Lists and the slots that they are lists of.
-struct ListGroups {
-    private(set) var lists: [OpenList] = []
-    private var positions: [VoterList: Int] = [:]  // looked up, never iterated
-
-    mutating func add(_ list: VoterList, _ slot: Slot) {
-        // Neighbours mostly have the same.
-        if let last = lists.indices.last, lists[last].list == list { return lists[last].slots.append(slot) }
-        if let position = positions[list] { return lists[position].slots.append(slot) }
-        positions[list] = lists.count
-        lists.append(OpenList(list: list, slots: [slot]))
     }
 }
