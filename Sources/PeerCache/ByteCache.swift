@@ -89,7 +89,9 @@ package struct ByteCache: Sendable {
             var list = KeyList(count: keys.count, core.secret)
             let places = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             var values = [ByteBuffer?](repeating: nil, count: list.count), open: [Int] = []
-            for (place, answer) in try await core.readMany(list).enumerated() {
+            let start = ClusterClock.monotonicNanoseconds
+            let answers = try await core.withReadDeadline(keyCount: list.count, from: start) { try await core.readMany(list) }
+            for (place, answer) in answers.enumerated() {
                 switch answer {
                 case .bytes(let bytes): values[place] = bytes
                 case .other(let found): values[place] = found.found.bytes
@@ -99,9 +101,10 @@ package struct ByteCache: Sendable {
             }
             if !open.isEmpty {
                 let asked = open.map { core.key(Array(list.bytes[list[$0]])) }
-                for (index, found) in try await core.loadMany(count: asked.count, { try await core.read(asked[$0]) }) {
-                    values[open[index]] = found?.bytes
+                let results = try await core.withReadDeadline(keyCount: list.count, from: start) {
+                    try await core.loadMany(count: asked.count) { try await core.read(asked[$0]) }
                 }
+                for (index, found) in results { values[open[index]] = found?.bytes }
             }
             return places.map { values[$0] }
         }

@@ -5,8 +5,8 @@ internal import PeerCacheTransport
 extension Cache {
     /// The values of those keys that have one. Equal keys are asked for once. One request per owner and 1,024 keys.
     ///
-    /// Each owner, this peer included, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. The call has no timeout of its
-    /// own: it goes on as long as loads keep finishing.
+    /// Each owner, this peer included, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. With a loader, the call goes on
+    /// as long as loads keep finishing. Without one, it gets one `requestTimeout` for every 1,024 keys.
     ///
     /// Values of type `ByteBuffer` may share the memory of one answer, some 200 KiB at most: copy one that is to be kept for long.
     ///
@@ -33,7 +33,7 @@ extension Cache {
         let began = Self.clock
         defer { hasReadMany(since: began) }
         values.reserveCapacity(values.count + asked.count)
-        let answers = try await findMany(list)
+        let (answers, start) = try await findMany(list)
         var open: [Key] = [], absent: [Key] = []
         for (key, answer) in zip(asked, answers) {
             switch answer {
@@ -44,7 +44,7 @@ extension Cache {
             case .open: open.append(key)
             }
         }
-        for (key, value) in try await findSingly(open) { try put(value, for: key, into: &values) }
+        for (key, value) in try await findSingly(open, of: asked.count, from: start) { try put(value, for: key, into: &values) }
         for key in absent + open { try checkHolder(of: key, in: values) }
         return values
     }
@@ -64,11 +64,13 @@ extension Cache {
     @usableFromInline
     func hasReadMany(since began: Int64) { core.metrics.operations.record(.getMany, since: began) }
 
+    /// - Returns: The answers, and the time from which the call's deadline counts.
     @usableFromInline
-    func findMany(_ keys: KeyList) async throws -> [ManyAnswer] {
+    func findMany(_ keys: KeyList) async throws -> (answers: [ManyAnswer], start: Int64) {
         do {
             try await core.prepare()
-            return try await core.readMany(keys)
+            let start = ClusterClock.monotonicNanoseconds
+            return (try await core.withReadDeadline(keyCount: keys.count, from: start) { try await core.readMany(keys) }, start)
         } catch { throw core.failed(error) }
     }
 
@@ -77,11 +79,13 @@ extension Cache {
     func value(of found: ManyFound) -> Value? { value(of: found.found, found.key, token: found.token) }
 
     @usableFromInline
-    func findSingly(_ keys: [Key]) async throws -> [(Key, Value)] {
+    func findSingly(_ keys: [Key], of total: Int, from start: Int64) async throws -> [(Key, Value)] {
         if keys.isEmpty { return [] }
         do {
-            return try await core.loadMany(count: keys.count) { index in try await findUncounted(keys[index].keyBytes) }
-                .compactMap { index, value in value.map { (keys[index], $0) } }
+            let values = try await core.withReadDeadline(keyCount: total, from: start) {
+                try await core.loadMany(count: keys.count) { index in try await findUncounted(keys[index].keyBytes) }
+            }
+            return values.compactMap { index, value in value.map { (keys[index], $0) } }
         } catch { throw core.failed(error) }
     }
 }

@@ -191,7 +191,7 @@ extension LocalPeer {
             var measured = MeasuredCall(connection, began: now, cluster: configuration.cluster)
             answer = await connection.call(
                 nowNanoseconds: now, deadlineNanoseconds: now &+ patience.nanoseconds, large: large, mustSend: mustSend,
-                isLeft: isLeft, leavesSilent: leavesSilent
+                isLeft: isLeft, leavesSilent: leavesSilent, silenceLimit: patience.silenceLimit
             ) { id, frames in
                 measured.encode(into: &frames) { encode(id, patience.milliseconds, &$0) }
             }
@@ -227,26 +227,12 @@ extension LocalPeer {
     }
 }
 
-/// The time at which an operation on a key ends, however often it is retried.
-struct Deadline: Sendable {
-    /// In monotonic nanoseconds.
-    let nanoseconds: Int64
-    /// The limit for one request, in nanoseconds.
-    let requestTimeout: Int64
-
-    /// The last request gets at least this long. A write that timed out at once would be indeterminate for no reason.
-    private static let minimumNanoseconds: Int64 = 250_000_000
-
-    /// The timeout of a request that is sent now.
-    var remaining: Duration {
-        .nanoseconds(min(requestTimeout, max(nanoseconds &- ClusterClock.monotonicNanoseconds, Self.minimumNanoseconds)))
-    }
-}
-
 /// How long a caller waits for an answer, in the two units that a call needs.
 struct Patience: Sendable {
     let nanoseconds: Int64
     let milliseconds: UInt32
+    /// A shorter limit, in nanoseconds, that applies while the peer sends nothing at all.
+    var silenceLimit: Int64?
 
     init(_ duration: Duration) {
         // Half of the range: added to any clock reading it does not overflow.

@@ -23,7 +23,7 @@ struct KeyClient {
     ) async throws -> Result {
         let timeout = peer.requestPatience.nanoseconds
         var now = ClusterClock.monotonicNanoseconds
-        var operation = CallerOperation(kind, timeout: timeout, now: now), event = CallerOperation.Event.begins
+        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.ofBatch), event = CallerOperation.Event.begins
         let deadline = Deadline(nanoseconds: operation.deadline, requestTimeout: timeout)
         var digest: UInt64 = 0, problem: (any Error)?
         while true {
@@ -86,12 +86,10 @@ extension FastCache {
     /// Asks the owner; if it is silent, the other holders; at last the loader here.
     func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
         let kind = CallerOperation.Kind.read(loads: cache.loader != nil || offers, isPatient: !offers && needsAnswer)
-        var isRetry = false
         return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
-            defer { isRetry = true }
             switch step {
             case .ask(let owner) where owner == routing.me: return try await readHere(key, offers: offers)
-            case .ask(let owner): return try await read(key, at: owner, routing, offers: offers, retryUntil: isRetry ? deadline : nil)
+            case .ask(let owner): return try await read(key, at: owner, routing, offers: offers, deadline)
             case .askCopies(let silent):
                 if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(.found(found)) }
                 return .failed(.heldNowhere(isReached: peer.isReached(silent)))
@@ -126,16 +124,14 @@ extension FastCache {
         return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: offers || cache.loader != nil)
     }
 
-    /// - Parameter deadline: The deadline of the call if this request is a retry. A read without a loader probes the owner then.
     private func read(
-        _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, retryUntil deadline: Deadline?
+        _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
         let flags: RequestFlags = offers ? .loads : cache.loader == nil ? .none : .mayLoad
-        let answer =
-            if let deadline, flags == .none { await ask(owner, about: key, probingAt: deadline) } else {
-                await ask(owner, about: key, flags: flags)
-            }
-        switch answer {
+        // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
+        var patience = cache.loadPatience
+        if flags == .none { patience.silenceLimit = deadline.silenceLimit }
+        switch await ask(owner, about: key, flags: flags, patience: patience) {
         case .success(let response):
             // A peer of an earlier version does not say why.
             if response.status != .ok { cache.trail.note(key.hash, .absent, response.miss.map { MissReason($0) }) }
@@ -226,11 +222,12 @@ extension FastCache {
         let flags: RequestFlags = orExpired ? [.fallback, .expired] : .fallback, owner = silent ?? routing.owner(key.hash)
         for holder in routing.holders(key.hash, copies: options.copies) where holder != silent {
             var found: Found?
+            let patience = deadline.map { Patience($0.remaining) } ?? peer.requestPatience
             if holder == routing.me {
                 // From a peer that is cut off nobody hears of removals.
                 let isCurrent = owner.map { $0 == peer.me || peer.isReached($0) } ?? true
                 if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
-            } else if case .success(let response) = await ask(holder, about: key, flags: flags, deadline: deadline),
+            } else if case .success(let response) = await ask(holder, about: key, flags: flags, patience: patience),
                 response.status == .ok
             {
                 found = Found(response, source: .fallback)
@@ -245,29 +242,10 @@ extension FastCache {
         return nil
     }
 
-    /// Asks the owner for a key, and gives up at the deadline unless the owner answers a probe. A responsive owner may be waiting for a load
-    /// of which this peer knows nothing, such as another caller's `getOrLoad`.
-    private func ask(_ owner: PeerID, about key: HashedKey, probingAt deadline: Deadline) async -> Result<PeerResponse, PeerCallError> {
-        await withTaskGroup(of: Result<PeerResponse, PeerCallError>?.self) { group in
-            defer { group.cancelAll() }
-            group.addTask { await ask(owner, about: key) }
-            group.addTask {
-                try? await Task.sleep(for: .nanoseconds(deadline.nanoseconds - ClusterClock.monotonicNanoseconds))
-                if Task.isCancelled { return nil }
-                let response = await peer.request(.readClock, to: owner, Patience(deadline.remaining))
-                return response == nil && !Task.isCancelled ? .failure(.timedOut) : nil
-            }
-            for await case let answer? in group { return answer }
-            return .failure(.cancelled)
-        }
-    }
-
     private func ask(
-        _ other: PeerID, about key: HashedKey, flags: RequestFlags = .none, deadline: Deadline? = nil
+        _ other: PeerID, about key: HashedKey, flags: RequestFlags, patience: Patience
     ) async -> Result<PeerResponse, PeerCallError> {
-        // The owner may have to load: it answers in `loadTimeout` at the latest. A silent one is noticed sooner by its connection.
-        let patience = deadline.map { Patience($0.remaining) } ?? (flags.contains(.fallback) ? peer.requestPatience : cache.loadPatience)
-        return await cache.call(other, .get, about: key.bytes, patience: patience, leavesSilent: true) {
+        await cache.call(other, .get, about: key.bytes, patience: patience, leavesSilent: true) {
             $0.flags = cache.keepsNear ? flags.union(.near) : flags
         }
     }

@@ -143,7 +143,9 @@ extension FastCache {
     /// One request. Nil: its keys are to be asked for alone.
     /// - Throws: when the loader did, there, or when there is too much to do.
     private func ask(_ batch: Batch, of owner: PeerID) async throws -> PeerResponse? {
-        let answer = await cache.call(owner, .getMany, value: batch.keys, patience: cache.loadPatience, leavesSilent: true) {
+        var patience = cache.loadPatience
+        if cache.loader == nil { patience.silenceLimit = peer.callTimeout }
+        let answer = await cache.call(owner, .getMany, value: batch.keys, patience: patience, leavesSilent: true) {
             if cache.keepsNear { $0.flags = .near }
         }
         switch answer {

@@ -19,7 +19,7 @@ extension UntypedCache {
     func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none) async throws {
         let left = await sendMany(pairs, ttl: ttl, jitter)
         do {
-            _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter) }
+            _ = try await loadMany(count: left.count) { try await self.write(left[$0], of: pairs, ttl: ttl, jitter) }
         } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
     }
 
@@ -30,7 +30,7 @@ extension UntypedCache {
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
             for one in left {
                 group.addTask {
-                    do { try await self.write(pairs[one.index], ttl: ttl, .none) } catch {
+                    do { try await self.write(one, of: pairs, ttl: ttl, .none) } catch {
                         return (one.index, self.failed(one.mayBeWritten ? KeyClient.unsure(error) : error))
                     }
                     return (one.index, nil)
@@ -47,13 +47,17 @@ extension UntypedCache {
         let index: Int
         /// It was in a request that has not been answered.
         var mayBeWritten = false
+        /// The deadline of the request that failed to write it, in monotonic nanoseconds.
+        var deadline = Int64.max
 
         init(_ index: Int) { self.index = index }
     }
 
-    private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter) async throws {
-        let life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
-        if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
+    private func write(_ left: Left, of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async throws {
+        let pair = pairs[left.index], life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
+        try await Deadline.$ofBatch.withValue(left.deadline) {
+            if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
+        }
     }
 
     func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> Written {
@@ -145,12 +149,14 @@ extension UntypedCache {
                 count += 1
             }
             let begun = Stamp(clock: peer.clock.reading(), origin: 0), mark = peer.pendingRemovals.mark
+            let deadline = ClusterClock.monotonicNanoseconds + peer.callTimeout
             let answer = await call(owner, .setMany, value: bytes, patience: peer.requestPatience) {
                 ($0.stamp, $0.ttlMilliseconds, $0.jitter) = (begun, ttl.map { UInt64($0.millisecondsRoundedUp) }, jitter)
                 if isRemoval { $0.flags = .tombstone }
             }
             guard case .success(let response) = answer, response.status == .ok, response.value.readableBytes == count else {
                 var unwritten = rest.map(Left.init)
+                for place in 0..<count { unwritten[place].deadline = deadline }
                 if case .failure(let failure) = answer, [.closed, .timedOut].contains(failure) {
                     for place in 0..<count { unwritten[place].mayBeWritten = true }
                 }

@@ -56,7 +56,7 @@ package struct CallerOperation: Sendable {
     private static let millisecond: Int64 = 1_000_000
     /// A takeover needs a few round trips, so a very short `requestTimeout` would fail every call that meets one. This is also how long a
     /// read waits for a takeover before it runs its own loader.
-    private static let minimumTimeout = 1_000 * millisecond
+    package static let minimumTimeout = 1_000 * millisecond
     /// Most clusters replace a killed owner in this time.
     private static let typicalFailover = 300 * millisecond
     /// The limit on unanswered writes, in case it is the write that crashes the owners.
@@ -75,10 +75,11 @@ package struct CallerOperation: Sendable {
     /// Whether an earlier attempt may have taken effect.
     package var isAmbiguous: Bool { unansweredWrites > 0 }
 
-    package init(_ kind: Kind, timeout: Int64, now: Int64) {
+    /// - Parameter limit: The deadline of the call that this operation is a part of.
+    package init(_ kind: Kind, timeout: Int64, now: Int64, limit: Int64 = .max) {
         self.kind = kind
         startedAt = now
-        deadline = now &+ (kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout))
+        deadline = min(now &+ (kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout)), limit)
     }
 
     /// - Parameter owner: The key's owner in the current placement.

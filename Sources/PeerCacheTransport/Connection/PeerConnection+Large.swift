@@ -68,7 +68,7 @@ extension PeerConnection {
     /// Waits for room for the value of a call; then the caller sends it and calls ``giveBack(room:)``.
     /// - Parameters:
     ///   - isKept: only this queue keeps the value in memory: such values have a limit of their own.
-    ///   - isLeft: as in ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isLeft:leavesSilent:_:)``.
+    ///   - isLeft: as in ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isLeft:leavesSilent:silenceLimit:_:)``.
     /// - Returns: why nothing may be sent; nil: go on.
     func room(
         for bytes: Int, isKept: Bool, isLeft: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64

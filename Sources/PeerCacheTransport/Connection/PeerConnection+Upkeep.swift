@@ -30,11 +30,13 @@ extension PeerConnection {
     func sweep(nowNanoseconds: Int64) {
         let (expired, late, isStalled, asks) = state.withLock { state in
             let silentMax = limits.silentMax.nanosecondsSaturating
-            // It was asked when nothing had come for two fifths of that.
+            let isProbed = state.askedNanoseconds > state.heardNanoseconds
             state.isSilent =
-                state.askedNanoseconds > state.heardNanoseconds && nowNanoseconds - state.askedNanoseconds > silentMax * 3 / 5
+                isProbed && nowNanoseconds - state.askedNanoseconds > silentMax * 3 / 5
+                && nowNanoseconds - state.heardNanoseconds > silentMax
             let expired = state.table.takeExpired(
-                nowNanoseconds: nowNanoseconds, sentBefore: state.isSilent ? nowNanoseconds - silentMax : .min)
+                nowNanoseconds: nowNanoseconds, sentBefore: state.isSilent ? nowNanoseconds - silentMax : .min,
+                silentSince: isProbed ? state.heardNanoseconds : nil)
             for (id, _) in expired {
                 state.frames.append(cancel: id)
                 stopSending(id, isResponse: false, &state)
@@ -55,7 +57,9 @@ extension PeerConnection {
     /// frame shows that the peer is alive. The answer itself is dropped. Asked once, as TCP loses nothing.
     private func askForLife(_ state: inout State, _ nowNanoseconds: Int64) -> Bool {
         let before = nowNanoseconds - limits.silentMax.nanosecondsSaturating * 2 / 5
-        guard state.table.count > 0, state.heardNanoseconds < before, state.askedNanoseconds <= state.heardNanoseconds else { return false }
+        guard state.table.count > 0, state.askedNanoseconds <= state.heardNanoseconds,
+            state.heardNanoseconds < before || state.table.needsProbe(heard: state.heardNanoseconds, now: nowNanoseconds)
+        else { return false }
         state.askedNanoseconds = nowNanoseconds
         state.transfers &+= 1
         var question = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))

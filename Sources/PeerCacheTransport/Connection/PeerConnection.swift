@@ -113,10 +113,11 @@ package final class PeerConnection: Sendable {
     ///     ``ConnectionLimits/largeBytesMax`` are kept, and the calls of the older ones fail with `overloaded`.
     ///   - leavesSilent: for calls that another peer can answer as well: it fails with `timedOut` as soon as this peer is silent. Any other call
     ///     gives a silent peer ``ConnectionLimits/silentMax``.
+    ///   - silenceLimit: Fails the call with `timedOut` sooner than that, if the peer sends nothing for so many nanoseconds.
     ///   - encode: appends exactly one request with the given id. Runs before this function suspends.
     package func call(
         nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds, deadlineNanoseconds: Int64, large: ByteBuffer? = nil,
-        mustSend: Bool = false, isLeft: (@Sendable () -> Bool)? = nil, leavesSilent: Bool = false,
+        mustSend: Bool = false, isLeft: (@Sendable () -> Bool)? = nil, leavesSilent: Bool = false, silenceLimit: Int64? = nil,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) async -> Result<PeerResponse, PeerCallError> {
         if Task.isCancelled, !mustSend { return .failure(.cancelled) }
@@ -131,7 +132,8 @@ package final class PeerConnection: Sendable {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<Answer, Never>) in
                 let sent = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
                 let (refusal, schedules) = register(
-                    .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend, leavesSilent: leavesSilent
+                    .task(continuation), sent, deadlineNanoseconds, large, mustSend: mustSend, leavesSilent: leavesSilent,
+                    silenceLimit: silenceLimit.map { SilenceLimit($0, from: sent) }
                 ) { id, frames in
                     registered.store(id, ordering: .relaxed)
                     encode(id, &frames)
@@ -160,7 +162,7 @@ package final class PeerConnection: Sendable {
     /// Enters a call and what it sends.
     private func register(
         _ call: PendingCall, _ nowNanoseconds: Int64, _ deadlineNanoseconds: Int64, _ large: ByteBuffer?, mustSend: Bool = false,
-        leavesSilent: Bool = false,
+        leavesSilent: Bool = false, silenceLimit: SilenceLimit? = nil,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) -> (refusal: PeerCallError?, schedulesFlush: Bool) {
         state.withLock { state in
@@ -169,7 +171,8 @@ package final class PeerConnection: Sendable {
             // As if sent long ago: it fails as soon as the peer is silent.
             let sent = leavesSilent ? .min : nowNanoseconds
             guard hasRoom(state),
-                let id = state.table.insert(call, sentNanoseconds: sent, deadlineNanoseconds: deadlineNanoseconds)
+                let id = state.table.insert(
+                    call, sentNanoseconds: sent, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit)
             else { return (.overloaded, false) }
             encode(id, &state.frames)
             if let large { enqueue(large, id: id, isResponse: false, mustSend: mustSend, &state) }

@@ -11,6 +11,7 @@ package struct RequestTable<Waiter> {
         var generation: UInt32
         var sentNanoseconds: Int64
         var deadlineNanoseconds: Int64
+        var silenceLimit: SilenceLimit?
         var state: State
     }
 
@@ -23,7 +24,9 @@ package struct RequestTable<Waiter> {
     package init(countMax: Int) { self.countMax = countMax }
 
     /// Puts a waiter in under a new id; nil when `countMax` requests are in flight. O(1).
-    package mutating func insert(_ waiter: Waiter, sentNanoseconds: Int64, deadlineNanoseconds: Int64) -> UInt64? {
+    package mutating func insert(
+        _ waiter: Waiter, sentNanoseconds: Int64, deadlineNanoseconds: Int64, silenceLimit: SilenceLimit? = nil
+    ) -> UInt64? {
         guard count < countMax else { return nil }
         count += 1
         var index = entries.count
@@ -32,11 +35,13 @@ package struct RequestTable<Waiter> {
             firstFree = next
             entries[index].sentNanoseconds = sentNanoseconds
             entries[index].deadlineNanoseconds = deadlineNanoseconds
+            entries[index].silenceLimit = silenceLimit
             entries[index].state = .waiting(waiter)
         } else {
             entries.append(
                 Entry(
-                    generation: 1, sentNanoseconds: sentNanoseconds, deadlineNanoseconds: deadlineNanoseconds, state: .waiting(waiter)))
+                    generation: 1, sentNanoseconds: sentNanoseconds, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
+                    state: .waiting(waiter)))
         }
         return Self.id(index, entries[index].generation)
     }
@@ -55,17 +60,26 @@ package struct RequestTable<Waiter> {
     }
 
     /// Takes out all whose deadline has passed, and all that were sent before `sentBefore`. O(table).
-    package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64) -> [(id: UInt64, waiter: Waiter)] {
+    /// - Parameter silentSince: When the peer last sent anything, if it has not answered a probe since. Requests whose
+    ///   ``SilenceLimit`` is exceeded are taken out as well.
+    package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64, silentSince: Int64? = nil) -> [(id: UInt64, waiter: Waiter)]
+    {
         guard count > 0 else { return [] }
         var expired: [(UInt64, Waiter)] = []
-        for index in entries.indices
-        where entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore {
-            if case .waiting(let waiter) = entries[index].state {
+        for index in entries.indices {
+            let isLate = entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore
+            let isAbandoned = silentSince.flatMap { entries[index].silenceLimit?.isExceeded(heard: $0, now: nowNanoseconds) } ?? false
+            if isLate || isAbandoned, case .waiting(let waiter) = entries[index].state {
                 expired.append((Self.id(index, entries[index].generation), waiter))
                 release(index)
             }
         }
         return expired
+    }
+
+    /// Whether a request will soon exceed its ``SilenceLimit`` unless the peer sends something. O(table).
+    package func needsProbe(heard: Int64, now: Int64) -> Bool {
+        count > 0 && entries.contains { $0.silenceLimit?.needsProbe(heard: heard, now: now) == true }
     }
 
     /// Takes out everybody: the connection ended.
@@ -83,6 +97,7 @@ package struct RequestTable<Waiter> {
     private mutating func release(_ index: Int) {
         entries[index].generation = entries[index].generation == .max ? 1 : entries[index].generation + 1
         entries[index].state = .free(next: firstFree)
+        entries[index].silenceLimit = nil
         firstFree = index
         count -= 1
     }

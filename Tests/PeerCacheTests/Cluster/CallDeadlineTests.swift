@@ -75,6 +75,27 @@ import Testing
         }
     }
 
+    @Test(arguments: [RequestKind.getMany, .setMany]) func leftoverKeysKeepTheDeadlineOfTheirBatch(batch: RequestKind) async throws {
+        let single: RequestKind = batch == .getMany ? .get : .set
+        try await withScriptedOwner { request, connection, peer in
+            guard request.kind == batch || request.kind == single else { return false }
+            let id = request.id, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
+            Task {
+                try await Task.sleep(for: delay)
+                var refusal = WireResponse(id: id, status: .notOwner)
+                refusal.placement = peer.core.table.routing.digest
+                connection.respond(refusal)
+            }
+            return true
+        } _: { cache, owner in
+            await #expect(throws: PeerCacheError.self) {
+                if batch == .getMany { _ = try await cache.getMany([1, 2]) } else { try await cache.setMany([1: 1, 2: 2]) }
+            }
+            try await eventually("the owner has received a single request") { owner.count(of: single) > 0 }
+            #expect(owner.count(of: single) <= 4, "for each key, only two round trips of 200 ms can start in the remaining 300 ms")
+        }
+    }
+
     @Test(arguments: [Call.set, .update]) func placementChangeDoesNotRestartWaitForUnresponsiveOwner(call: Call) async throws {
         try await withScriptedOwner { request, _, peer in
             guard request.kind == call.request else { return false }

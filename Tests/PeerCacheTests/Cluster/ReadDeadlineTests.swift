@@ -1,29 +1,30 @@
+import Foundation
+import NIOCore
+import NIOPosix
 import PeerCacheCore
 import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
-/// A read that is retried ends at the deadline of the call, unless its owner is responsive and may be loading the value.
+/// A read ends at the deadline of the call, unless its owner is responsive and may be loading the value.
+///
+/// A busy machine can change the outcome of one read, so each test may need several attempts.
 @Suite(.timeLimit(.minutes(2))) struct ReadDeadlineTests {
-    /// Reads a key from an owner that refuses the first request, and reports a miss for the second one long after the deadline.
+    /// Reads a key with a `requestTimeout` of one second, from an owner that has its own event loop.
     ///
-    /// - Returns: Whether the read waited for that answer.
-    private func readWaitsForOwner(answersProbe: Bool) async throws -> Bool {
-        let hasRefused = Lock(false), script: ScriptedPeer.Script = { $0 == .readClock && answersProbe ? .ok : nil }
+    /// - Parameter respond: Runs on that event loop, and must eventually report a miss.
+    /// - Returns: Whether the read waited for the miss.
+    private func readWaitsForOwner(respond: @escaping @Sendable (UInt64, PeerConnection) -> Void) async throws -> Bool {
         let answer: ScriptedPeer.Answer = { request, connection in
-            guard request.kind == .get else { return false }
-            let id = request.id, isRetry = hasRefused.withLock { exchange(&$0, with: true) }
-            Task {
-                if isRetry { try await Task.sleep(for: .seconds(5)) }
-                connection.respond(WireResponse(id: id, status: isRetry ? .absent : .notOwner))
-            }
-            return true
+            if request.kind == .get { respond(request.id, connection) }
+            return request.kind == .get
         }
-        let hasWaited = Lock(false)
+        let hasWaited = Lock(false), group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        defer { group.shutdownGracefully { _ in } }
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero, throwsIfUnreachable: true))
-            try await ScriptedPeer.join(peer, weight: 1, script: script, answer: answer) { owner, _ in
+            try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: answer) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
                 do {
                     _ = try await cache.get(1)
@@ -34,10 +35,24 @@ import Testing
         return hasWaited.withLock { $0 }
     }
 
-    @Test func retryGivesUpOnAnUnresponsiveOwner() async throws { #expect(try await !readWaitsForOwner(answersProbe: false)) }
+    /// The owner stalls for less time than the connection needs to declare it silent, so only the call's deadline can end the read.
+    @Test func readGivesUpOnAnUnresponsiveOwner() async throws {
+        try await eventually("the read gives up") {
+            try await !readWaitsForOwner { id, connection in
+                Thread.sleep(forTimeInterval: 1.45)
+                connection.respond(WireResponse(id: id, status: .absent))
+            }
+        }
+    }
 
-    @Test func retryKeepsWaitingForAResponsiveOwner() async throws {
-        // A busy machine can make the probe time out, so the test may need another attempt.
-        try await eventually("the read gets the owner's answer") { try await readWaitsForOwner(answersProbe: true) }
+    @Test func readKeepsWaitingForAResponsiveOwner() async throws {
+        try await eventually("the read gets the owner's answer") {
+            try await readWaitsForOwner { id, connection in
+                Task {
+                    try await Task.sleep(for: .seconds(3))
+                    connection.respond(WireResponse(id: id, status: .absent))
+                }
+            }
+        }
     }
 }

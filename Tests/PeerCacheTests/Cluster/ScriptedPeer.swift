@@ -17,7 +17,10 @@ final class ScriptedPeer: Sendable {
     private let handler: Handler
     private let directory = ConnectionDirectory()
 
-    private init(id: PeerID, seed: PeerAddress, weight: UInt16, script: @escaping Script, answer: @escaping Answer) throws {
+    private init(
+        id: PeerID, seed: PeerAddress, weight: UInt16, group: MultiThreadedEventLoopGroup, script: @escaping Script,
+        answer: @escaping Answer
+    ) throws {
         self.id = id
         let configuration = testConfiguration()
         let security = HandshakeSecurity.sharedSecret(try KeyRing(current: ClusterSecret("a secret of the tests, long enough")))
@@ -26,7 +29,7 @@ final class ScriptedPeer: Sendable {
         var transport = TransportConfiguration(
             handshake: try HandshakeConfiguration(cluster: configuration.cluster, security: security, me: id),
             settings: SettingsFingerprint(hashKey: try HashKey(nil, security: security, cluster: configuration.cluster).fingerprint),
-            bind: record.address, record: record, group: MultiThreadedEventLoopGroup.singleton, logger: configuration.logger)
+            bind: record.address, record: record, group: group, logger: configuration.logger)
         transport.discovery = { [seed] }
         handler = Handler(script: script, answer: answer)
         self.transport = PeerTransport(transport, clock: ClusterClock(), directory: directory, requestHandler: handler)
@@ -35,14 +38,15 @@ final class ScriptedPeer: Sendable {
     /// Joins a peer's cluster while `body` runs. With a weight it owns keys.
     /// Its id comes before those of all others, so its connection is the one that stays when the peer dials back.
     static func join(
-        _ peer: CachePeer, weight: UInt16, script: @escaping Script = { _ in nil },
+        _ peer: CachePeer, weight: UInt16, group: MultiThreadedEventLoopGroup = .singleton, script: @escaping Script = { _ in nil },
         answer: @escaping Answer = { _, _ in false },
         _ body: (ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let address = try #require(peer.address.flatMap { PeerAddress($0) })
         let peerID = try #require(PeerID(peer.id))
         let scripted = try ScriptedPeer(
-            id: PeerID(high: 0, low: .random(in: .min ... .max)), seed: address, weight: weight, script: script, answer: answer)
+            id: PeerID(high: 0, low: .random(in: .min ... .max)), seed: address, weight: weight, group: group, script: script,
+            answer: answer)
         let transport = scripted.transport
         _ = try await transport.start()
         let discovery = Task { await transport.run() }

@@ -8,8 +8,10 @@ import WireSamples
 @Suite(.timeLimit(.minutes(2))) struct SilentPeerTests {
     private let id = PeerID(high: 0xF0, low: 3)
 
-    private func call(_ connection: PeerConnection, leavesSilent: Bool = true) async -> Result<ResponseStatus, PeerCallError> {
-        await connection.call(deadlineNanoseconds: .max, leavesSilent: leavesSilent) { id, frames in
+    private func call(
+        _ connection: PeerConnection, leavesSilent: Bool = true, silenceLimit: Int64? = nil
+    ) async -> Result<ResponseStatus, PeerCallError> {
+        await connection.call(deadlineNanoseconds: .max, leavesSilent: leavesSilent, silenceLimit: silenceLimit) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)
@@ -43,6 +45,14 @@ import WireSamples
             try await until("it is heard") { await call(connection) == .success(.ok) }
             peer.closeBothWays()
             try await answer
+        }
+    }
+
+    @Test func silenceLimitEndsACallBeforeThePeerCountsAsSilent() async throws {
+        try await TransportBench.run(limits: { $0.silentMax = .seconds(10_000) }) { bench in
+            let (peer, connection) = try await bench.peer(id)
+            #expect(await call(connection, silenceLimit: 300_000_000) == .failure(.timedOut))
+            peer.closeBothWays()
         }
     }
 
