@@ -89,8 +89,8 @@ package struct ByteCache: Sendable {
             var list = KeyList(count: keys.count, core.secret)
             let places = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             var values = [ByteBuffer?](repeating: nil, count: list.count), open: [Int] = []
-            let start = ClusterClock.monotonicNanoseconds
-            let answers = try await core.withReadDeadline(keyCount: list.count, from: start) { try await core.readMany(list) }
+            let deadline = core.readDeadline(keyCount: list.count)
+            let answers = try await Deadline.limit(to: deadline) { try await core.readMany(list) }
             for (place, answer) in answers.enumerated() {
                 switch answer {
                 case .bytes(let bytes): values[place] = bytes
@@ -101,7 +101,7 @@ package struct ByteCache: Sendable {
             }
             if !open.isEmpty {
                 let asked = open.map { core.key(Array(list.bytes[list[$0]])) }
-                let results = try await core.withReadDeadline(keyCount: list.count, from: start) {
+                let results = try await Deadline.limit(to: deadline) {
                     try await core.loadMany(count: asked.count) { try await core.read(asked[$0]) }
                 }
                 for (index, found) in results { values[open[index]] = found?.bytes }

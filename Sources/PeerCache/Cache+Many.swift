@@ -5,8 +5,8 @@ internal import PeerCacheTransport
 extension Cache {
     /// The values of those keys that have one. Equal keys are asked for once. One request per owner and 1,024 keys.
     ///
-    /// Each owner, this peer included, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. With a loader, the call goes on
-    /// as long as loads keep finishing. Without one, it gets one `requestTimeout` for every 1,024 keys.
+    /// Each owner, this peer included, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. The call goes on as long as
+    /// loads keep finishing. In a primary-backup cache without a loader, retries end after one `requestTimeout` for every 1,024 keys.
     ///
     /// Values of type `ByteBuffer` may share the memory of one answer, some 200 KiB at most: copy one that is to be kept for long.
     ///
@@ -33,7 +33,7 @@ extension Cache {
         let began = Self.clock
         defer { hasReadMany(since: began) }
         values.reserveCapacity(values.count + asked.count)
-        let (answers, start) = try await findMany(list)
+        let (answers, deadline) = try await findMany(list)
         var open: [Key] = [], absent: [Key] = []
         for (key, answer) in zip(asked, answers) {
             switch answer {
@@ -44,7 +44,7 @@ extension Cache {
             case .open: open.append(key)
             }
         }
-        for (key, value) in try await findSingly(open, of: asked.count, from: start) { try put(value, for: key, into: &values) }
+        for (key, value) in try await findSingly(open, until: deadline) { try put(value, for: key, into: &values) }
         for key in absent + open { try checkHolder(of: key, in: values) }
         return values
     }
@@ -64,13 +64,13 @@ extension Cache {
     @usableFromInline
     func hasReadMany(since began: Int64) { core.metrics.operations.record(.getMany, since: began) }
 
-    /// - Returns: The answers, and the time from which the call's deadline counts.
+    /// - Returns: The answers, and the deadline of the call.
     @usableFromInline
-    func findMany(_ keys: KeyList) async throws -> (answers: [ManyAnswer], start: Int64) {
+    func findMany(_ keys: KeyList) async throws -> (answers: [ManyAnswer], deadline: Int64) {
         do {
             try await core.prepare()
-            let start = ClusterClock.monotonicNanoseconds
-            return (try await core.withReadDeadline(keyCount: keys.count, from: start) { try await core.readMany(keys) }, start)
+            let deadline = core.readDeadline(keyCount: keys.count)
+            return (try await Deadline.limit(to: deadline) { try await core.readMany(keys) }, deadline)
         } catch { throw core.failed(error) }
     }
 
@@ -79,10 +79,10 @@ extension Cache {
     func value(of found: ManyFound) -> Value? { value(of: found.found, found.key, token: found.token) }
 
     @usableFromInline
-    func findSingly(_ keys: [Key], of total: Int, from start: Int64) async throws -> [(Key, Value)] {
+    func findSingly(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
         if keys.isEmpty { return [] }
         do {
-            let values = try await core.withReadDeadline(keyCount: total, from: start) {
+            let values = try await Deadline.limit(to: deadline) {
                 try await core.loadMany(count: keys.count) { index in try await findUncounted(keys[index].keyBytes) }
             }
             return values.compactMap { index, value in value.map { (keys[index], $0) } }

@@ -233,11 +233,12 @@ extension Cache {
     /// As ``find(_:)`` for one key of many.
     func findUncounted(_ bytes: [UInt8]) async throws -> Value? {
         try await core.prepare(bytes)
-        let key = core.key(bytes), token = core.nearToken(key.hash)
+        let key = core.key(bytes), token = core.nearToken(key.hash), deadline = core.readDeadline(keyCount: 1)
         guard let found = try await core.read(key) else { return nil }
         if let value = value(of: found, key, token: token) { return value }
         // Stored bytes that cannot be decoded are a miss: drop them, load again.
-        guard let stored = try await core.replace(undecodable: found, key) else { return nil }
+        let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: found, key) }
+        guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
         // The owner encodes in a form that this process cannot read: a deploy that changes the type is under way.
         guard case .found(let own?) = try await core.loadHere(key) else { return nil }

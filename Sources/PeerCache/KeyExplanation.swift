@@ -59,6 +59,7 @@ extension UntypedCache {
         explanation.lastRead = trail.last(hash)
 
         var held: (stamp: Stamp, ttl: UInt64?)?
+        let deadline = peer.makeDeadline()
         for holder in routing.holders(hash, copies: options.copies) {
             if holder == peer.me {
                 let info = key.withView(heldInfo)
@@ -68,7 +69,7 @@ extension UntypedCache {
                     explanation.lastEvent = KeyEvent(lastLoss(key), stamp: info?.stamp ?? .zero, at: holder, routing)
                 }
             } else {
-                switch await call(holder, .inspect, about: key.bytes, patience: peer.requestPatience) {
+                switch await call(holder, .inspect, about: key.bytes, patience: Patience(deadline.remaining)) {
                 case .success(let response) where response.status == .ok: held = (response.stamp, response.ttlMilliseconds)
                 case .success(let response):
                     let loss = response.miss.map { KeyLoss(reason: MissReason($0), millisecondsAgo: response.ttlMilliseconds) }

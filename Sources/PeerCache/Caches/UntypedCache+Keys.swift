@@ -9,12 +9,12 @@ extension UntypedCache {
     func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) {
         let cursor = max(0, cursor)
         guard cursor < BucketIndex.count else { return ([], nil) }
-        let deadline = ClusterClock.monotonicNanoseconds &+ peer.configuration.requestTimeout.nanosecondsSaturating
+        let deadline = peer.makeDeadline()
         while true {
             let routing = peer.table.routing
-            if let page = try await page(from: cursor, routing) { return page }
+            if let page = try await page(from: cursor, routing, deadline) { return page }
             try Task.checkCancellation()
-            guard ClusterClock.monotonicNanoseconds < deadline else {
+            guard ClusterClock.monotonicNanoseconds < deadline.nanoseconds else {
                 throw PeerCacheError(
                     .peerUnreachable, "cache \"\(name)\": a member does not answer, or the members do not agree yet on who they are")
             }
@@ -24,10 +24,12 @@ extension UntypedCache {
     }
 
     /// Nil: too few have answered.
-    private func page(from cursor: Int, _ routing: Routing) async throws -> (keys: [[UInt8]], next: Int?)? {
+    private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
         // In strict caches no single peer knows all keys of a slot.
         let first = WireListing(next: cursor, slots: scheme == nil ? SlotSet() : SlotSet(Slot.all))
-        guard let answers = try await ask(first, routing, silentMax: scheme.map { $0.copies - $0.readFrom } ?? 0) else { return nil }
+        guard let answers = try await ask(first, routing, deadline, silentMax: scheme.map { $0.copies - $0.readFrom } ?? 0) else {
+            return nil
+        }
         var page = Page(cursor)
         for answer in answers { page.add(answer, secret) }
         let doubtful = page.doubtful
@@ -35,7 +37,9 @@ extension UntypedCache {
             // Whoever held these slots before keeps them until the new holder has all. So either the former one still lists a key, or the new one does
             // when it is asked after that.
             for _ in 0..<2 {
-                guard let more = try await ask(WireListing(next: cursor, slots: doubtful), routing, silentMax: 0) else { return nil }
+                guard let more = try await ask(WireListing(next: cursor, slots: doubtful), routing, deadline, silentMax: 0) else {
+                    return nil
+                }
                 for answer in more { page.add(answer, secret, counts: false) }
             }
         }
@@ -81,10 +85,10 @@ extension UntypedCache {
     }
 
     /// Asks all members that can be asked, this one included. Nil: more than `silentMax` have not answered under this placement.
-    private func ask(_ wanted: WireListing, _ routing: Routing, silentMax: Int) async throws -> [WireListing]? {
+    private func ask(_ wanted: WireListing, _ routing: Routing, _ deadline: Deadline, silentMax: Int) async throws -> [WireListing]? {
         let value = wanted.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
-            for member in routing.present { group.addTask { try await self.ask(member, value, routing.digest) } }
+            for member in routing.present { group.addTask { try await self.ask(member, value, routing.digest, deadline) } }
             var answers: [WireListing] = [], silent = 0
             if !peer.isObserver {
                 if let own = listing(wanted, placement: routing.digest) { answers.append(own) } else { silent += 1 }
@@ -94,8 +98,8 @@ extension UntypedCache {
         }
     }
 
-    private func ask(_ member: PeerID, _ value: [UInt8], _ placement: UInt64) async throws -> WireListing? {
-        switch await call(member, .keys, value: value, patience: peer.requestPatience, { $0.placement = placement }) {
+    private func ask(_ member: PeerID, _ value: [UInt8], _ placement: UInt64, _ deadline: Deadline) async throws -> WireListing? {
+        switch await call(member, .keys, value: value, patience: Patience(deadline.remaining), { $0.placement = placement }) {
         case .success(let response):
             switch response.status {
             case .ok: return response.value.withUnsafeReadableBytes { try? WireListing($0) }

@@ -258,6 +258,7 @@ extension UntypedCache {
 
     /// Writes a value. One that is too long is refused, and an older one goes: it would be read as if it were current.
     func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> Written {
+        let deadline = peer.makeDeadline().nanoseconds
         do {
             try checkSize(value)
             counters.add(.sets)
@@ -266,7 +267,7 @@ extension UntypedCache {
             peer.pendingRemovals.forget(key, of: self, upTo: mark)
             return written
         } catch let error as PeerCacheError where error.code == .valueTooLarge {
-            _ = try await consistency.write(removal(by: value), to: key)
+            _ = try await Deadline.limit(to: deadline) { try await consistency.write(removal(by: value), to: key) }
             throw error
         }
     }
@@ -285,12 +286,16 @@ extension UntypedCache {
         do {
             try await prepare(key)
             let key = self.key(key)
-            if peer.pendingRemovals.covers(key, of: self) { _ = try await remove(key) }
+            var deadline = Int64.max
+            if peer.pendingRemovals.covers(key, of: self) {
+                deadline = peer.makeDeadline().nanoseconds
+                _ = try await remove(key)
+            }
             let fence = invalidationFence(for: key)
-            return try await consistency.change(key) { found in
+            func decideChecked(_ found: Found?) throws -> (Change, Result) {
                 let found = found.flatMap { isInvalidated($0, of: key, by: fence) ? nil : $0 }
                 let (change, result): (Change, Result)
-                do { (change, result) = try decide(found) } catch {
+                do { (change, result) = try Deadline.withoutLimit { try decide(found) } } catch {
                     thrown = error
                     throw error
                 }
@@ -309,6 +314,7 @@ extension UntypedCache {
                 }
                 return (change, result)
             }
+            return try await Deadline.limit(to: deadline) { try await consistency.change(key, decideChecked) }
         } catch { throw thrown ?? failed(error) }
     }
 

@@ -1,41 +1,56 @@
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// The time at which an operation on a key ends, however often it is retried.
+/// The time at which a call ends, however often it is retried.
 struct Deadline: Sendable {
-    /// The deadline of the `getMany` or `setMany` for which the current task reads or writes single keys, in monotonic nanoseconds.
-    @TaskLocal static var ofBatch = Int64.max
+    /// The deadline of a call that consists of several operations on keys, while the current task runs one of them.
+    @TaskLocal private static var enclosing = Int64.max
+
+    /// The last request gets at least this long. A write that timed out at once would be indeterminate for no reason.
+    private static let minimumNanoseconds: Int64 = 250_000_000
 
     /// In monotonic nanoseconds.
     let nanoseconds: Int64
     /// The limit for one request, in nanoseconds.
     let requestTimeout: Int64
 
-    /// The last request gets at least this long. A write that timed out at once would be indeterminate for no reason.
-    private static let minimumNanoseconds: Int64 = 250_000_000
+    var nanosecondsLeft: Int64 { max(nanoseconds &- ClusterClock.monotonicNanoseconds, Self.minimumNanoseconds) }
 
     /// The timeout of a request that is sent now.
-    var remaining: Duration { .nanoseconds(min(requestTimeout, silenceLimit)) }
+    var remaining: Duration { .nanoseconds(min(requestTimeout, nanosecondsLeft)) }
 
-    /// How long a read that is sent now waits for an unresponsive owner, in nanoseconds.
-    var silenceLimit: Int64 { max(nanoseconds &- ClusterClock.monotonicNanoseconds, Self.minimumNanoseconds) }
-}
+    /// The latest deadline that an operation of the current task may have, in monotonic nanoseconds.
+    static var limit: Int64 { enclosing }
 
-extension UntypedCache {
-    /// Runs a part of a `getMany`, so that its batch requests and its reads of single keys share one deadline.
+    /// Runs operations that share one deadline. Each gets at least one attempt, even if the deadline has passed.
     ///
-    /// The call gets one `requestTimeout` for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another.
-    /// With a loader it has no deadline, and goes on as long as loads keep finishing.
-    ///
-    /// - Parameter start: When the call began, in monotonic nanoseconds.
-    func withReadDeadline<Result>(keyCount: Int, from start: Int64, _ body: () async throws -> Result) async rethrows -> Result {
-        guard loader == nil else { return try await body() }
-        let batches = Int64(max(keyCount - 1, 0) / WireLimits.keysMax + 1), timeout = peer.callTimeout
-        return try await Deadline.$ofBatch.withValue(start + min(timeout, .max / 2 / batches) * batches, operation: body)
+    /// - Parameter nanoseconds: A monotonic time, or `.max` if the operations have their own deadlines.
+    static func limit<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
+        nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
+    }
+
+    /// Runs the application's code, so that tasks that it starts do not inherit the limit.
+    static func withoutLimit<Result>(_ body: () throws -> Result) rethrows -> Result {
+        enclosing == .max ? try body() : try $enclosing.withValue(.max, operation: body)
     }
 }
 
 extension LocalPeer {
     /// The time that a call without a loader may take, in nanoseconds.
     var callTimeout: Int64 { max(requestPatience.nanoseconds, CallerOperation.minimumTimeout) }
+
+    /// Returns the deadline of a call that begins now.
+    func makeDeadline() -> Deadline {
+        Deadline(nanoseconds: ClusterClock.monotonicNanoseconds + callTimeout, requestTimeout: requestPatience.nanoseconds)
+    }
+}
+
+extension UntypedCache {
+    /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.
+    ///
+    /// The read gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another.
+    func readDeadline(keyCount: Int) -> Int64 {
+        guard loader == nil else { return .max }
+        return ClusterClock.monotonicNanoseconds + peer.callTimeout * Int64(max(keyCount - 1, 0) / WireLimits.keysMax + 1)
+    }
 }

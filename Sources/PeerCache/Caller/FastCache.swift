@@ -23,7 +23,7 @@ struct KeyClient {
     ) async throws -> Result {
         let timeout = peer.requestPatience.nanoseconds
         var now = ClusterClock.monotonicNanoseconds
-        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.ofBatch), event = CallerOperation.Event.begins
+        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.begins
         let deadline = Deadline(nanoseconds: operation.deadline, requestTimeout: timeout)
         var digest: UInt64 = 0, problem: (any Error)?
         while true {
@@ -130,7 +130,7 @@ extension FastCache {
         let flags: RequestFlags = offers ? .loads : cache.loader == nil ? .none : .mayLoad
         // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
         var patience = cache.loadPatience
-        if flags == .none { patience.silenceLimit = deadline.silenceLimit }
+        if flags == .none { patience.silenceLimit = deadline.nanosecondsLeft }
         switch await ask(owner, about: key, flags: flags, patience: patience) {
         case .success(let response):
             // A peer of an earlier version does not say why.
@@ -203,7 +203,9 @@ extension FastCache {
     }
 
     func expired(_ key: HashedKey) async -> Found? {
-        guard cache.afterlife > 0, let found = try? await readElsewhere(key, peer.table.routing, orExpired: true) else { return nil }
+        guard cache.afterlife > 0,
+            let found = try? await readElsewhere(key, peer.table.routing, orExpired: true, deadline: peer.makeDeadline())
+        else { return nil }
         if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
         return found
     }
@@ -213,7 +215,7 @@ extension FastCache {
     ///   - silent: the owner; nil: it is asked, too.
     ///   - orExpired: a value that is over its time to live will do.
     private func readElsewhere(
-        _ key: HashedKey, _ routing: Routing, silent: PeerID? = nil, orExpired: Bool = false, deadline: Deadline? = nil
+        _ key: HashedKey, _ routing: Routing, silent: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
     ) async throws -> Found? {
         if let silent {
             peer.logger.debug(
@@ -222,12 +224,11 @@ extension FastCache {
         let flags: RequestFlags = orExpired ? [.fallback, .expired] : .fallback, owner = silent ?? routing.owner(key.hash)
         for holder in routing.holders(key.hash, copies: options.copies) where holder != silent {
             var found: Found?
-            let patience = deadline.map { Patience($0.remaining) } ?? peer.requestPatience
             if holder == routing.me {
                 // From a peer that is cut off nobody hears of removals.
                 let isCurrent = owner.map { $0 == peer.me || peer.isReached($0) } ?? true
                 if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
-            } else if case .success(let response) = await ask(holder, about: key, flags: flags, patience: patience),
+            } else if case .success(let response) = await ask(holder, about: key, flags: flags, patience: Patience(deadline.remaining)),
                 response.status == .ok
             {
                 found = Found(response, source: .fallback)

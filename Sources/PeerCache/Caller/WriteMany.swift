@@ -48,14 +48,16 @@ extension UntypedCache {
         /// It was in a request that has not been answered.
         var mayBeWritten = false
         /// The deadline of the request that failed to write it, in monotonic nanoseconds.
-        var deadline = Int64.max
+        let deadline: Int64
 
-        init(_ index: Int) { self.index = index }
+        init(_ index: Int) { self.init(index, deadline: .max) }
+
+        init(_ index: Int, deadline: Int64) { (self.index, self.deadline) = (index, deadline) }
     }
 
     private func write(_ left: Left, of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async throws {
         let pair = pairs[left.index], life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
-        try await Deadline.$ofBatch.withValue(left.deadline) {
+        try await Deadline.limit(to: left.deadline) {
             if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
         }
     }
@@ -149,14 +151,15 @@ extension UntypedCache {
                 count += 1
             }
             let begun = Stamp(clock: peer.clock.reading(), origin: 0), mark = peer.pendingRemovals.mark
-            let deadline = ClusterClock.monotonicNanoseconds + peer.callTimeout
+            let deadline = peer.makeDeadline().nanoseconds
             let answer = await call(owner, .setMany, value: bytes, patience: peer.requestPatience) {
                 ($0.stamp, $0.ttlMilliseconds, $0.jitter) = (begun, ttl.map { UInt64($0.millisecondsRoundedUp) }, jitter)
                 if isRemoval { $0.flags = .tombstone }
             }
             guard case .success(let response) = answer, response.status == .ok, response.value.readableBytes == count else {
-                var unwritten = rest.map(Left.init)
-                for place in 0..<count { unwritten[place].deadline = deadline }
+                var unwritten = rest.enumerated().map { place, index in
+                    Left(index, deadline: deadline + peer.callTimeout * Int64(place / WireLimits.keysMax))
+                }
                 if case .failure(let failure) = answer, [.closed, .timedOut].contains(failure) {
                     for place in 0..<count { unwritten[place].mayBeWritten = true }
                 }
@@ -164,7 +167,7 @@ extension UntypedCache {
             }
             for (index, isLeft) in zip(rest, response.value.readableBytesView) {
                 guard isLeft == 0 else {
-                    left.append(Left(index))
+                    left.append(Left(index, deadline: deadline))
                     continue
                 }
                 let key = pairs[index].key

@@ -14,7 +14,7 @@ extension UntypedCache {
         do {
             guard began < deadline else { throw CancellationError() }
             try await prepare()
-            noteInvalidation(of: key, at: try await remove(key).stamp)
+            noteInvalidation(of: key, at: try await Deadline.limit(to: deadline) { try await remove(key).stamp })
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
             peer.pendingRemovals.remember(.key(HeldKey(key, of: self)))

@@ -30,13 +30,12 @@ extension PeerConnection {
     func sweep(nowNanoseconds: Int64) {
         let (expired, late, isStalled, asks) = state.withLock { state in
             let silentMax = limits.silentMax.nanosecondsSaturating
-            let isProbed = state.askedNanoseconds > state.heardNanoseconds
             state.isSilent =
-                isProbed && nowNanoseconds - state.askedNanoseconds > silentMax * 3 / 5
+                state.silence != nil && nowNanoseconds - state.askedNanoseconds > silentMax * 3 / 5
                 && nowNanoseconds - state.heardNanoseconds > silentMax
             let expired = state.table.takeExpired(
                 nowNanoseconds: nowNanoseconds, sentBefore: state.isSilent ? nowNanoseconds - silentMax : .min,
-                silentSince: isProbed ? state.heardNanoseconds : nil)
+                silence: state.silence)
             for (id, _) in expired {
                 state.frames.append(cancel: id)
                 stopSending(id, isResponse: false, &state)

@@ -48,6 +48,11 @@ package final class PeerConnection: Sendable {
         /// Ids of chunked values that nobody waits for.
         var transfers: UInt64 = 0
         var ending = Ending()
+
+        /// The probe that the peer has not answered yet, if there is one.
+        var silence: SilenceLimit.Silence? {
+            askedNanoseconds > heardNanoseconds ? SilenceLimit.Silence(heard: heardNanoseconds, probed: askedNanoseconds) : nil
+        }
     }
 
     /// Steps in closing a connection: no new calls, then a goodbye from either side, then the close.
@@ -168,6 +173,9 @@ package final class PeerConnection: Sendable {
         state.withLock { state in
             guard !state.isClosed, state.ending.deadline == nil else { return (.unreachable, false) }
             if leavesSilent, state.isSilent { return (.timedOut, false) }
+            if let silenceLimit, let silence = state.silence, silenceLimit.isExceeded(by: silence, now: nowNanoseconds) {
+                return (.timedOut, false)
+            }
             // As if sent long ago: it fails as soon as the peer is silent.
             let sent = leavesSilent ? .min : nowNanoseconds
             guard hasRoom(state),

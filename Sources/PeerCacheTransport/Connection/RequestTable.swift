@@ -60,15 +60,15 @@ package struct RequestTable<Waiter> {
     }
 
     /// Takes out all whose deadline has passed, and all that were sent before `sentBefore`. O(table).
-    /// - Parameter silentSince: When the peer last sent anything, if it has not answered a probe since. Requests whose
-    ///   ``SilenceLimit`` is exceeded are taken out as well.
-    package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64, silentSince: Int64? = nil) -> [(id: UInt64, waiter: Waiter)]
-    {
+    /// - Parameter silence: An unanswered probe. Requests whose ``SilenceLimit`` it exceeds are taken out as well.
+    package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64, silence: SilenceLimit.Silence? = nil) -> [(
+        id: UInt64, waiter: Waiter
+    )] {
         guard count > 0 else { return [] }
         var expired: [(UInt64, Waiter)] = []
         for index in entries.indices {
             let isLate = entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore
-            let isAbandoned = silentSince.flatMap { entries[index].silenceLimit?.isExceeded(heard: $0, now: nowNanoseconds) } ?? false
+            let isAbandoned = silence.flatMap { entries[index].silenceLimit?.isExceeded(by: $0, now: nowNanoseconds) } ?? false
             if isLate || isAbandoned, case .waiting(let waiter) = entries[index].state {
                 expired.append((Self.id(index, entries[index].generation), waiter))
                 release(index)

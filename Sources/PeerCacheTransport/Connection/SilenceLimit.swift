@@ -1,16 +1,29 @@
 /// How long a request waits for a peer that sends nothing at all.
 ///
 /// A read may legitimately wait for a load at its owner, so it cannot have a short timeout. With a silence limit it still ends on time
-/// if the owner is unresponsive. The connection sends a probe halfway through, which a responsive peer answers at once.
-/// All times are monotonic nanoseconds.
+/// if the owner is unresponsive. The connection sends a probe early, which a responsive peer answers at once. All times are monotonic
+/// nanoseconds.
 package struct SilenceLimit: Sendable {
+    /// An unanswered probe.
+    package struct Silence: Sendable {
+        /// When the peer last sent anything.
+        let heard: Int64
+        let probed: Int64
+
+        package init(heard: Int64, probed: Int64) { (self.heard, self.probed) = (heard, probed) }
+    }
+
     private let start: Int64
     private let duration: Int64
 
     package init(_ duration: Int64, from start: Int64) { (self.duration, self.start) = (duration, start) }
 
     /// - Parameter heard: When the peer last sent anything.
-    package func needsProbe(heard: Int64, now: Int64) -> Bool { now - max(start, heard) >= duration / 2 }
+    package func needsProbe(heard: Int64, now: Int64) -> Bool { now - max(start, heard) >= duration / 4 }
 
-    package func isExceeded(heard: Int64, now: Int64) -> Bool { now - max(start, heard) >= duration }
+    /// The peer always gets half of the duration to answer the probe, so that a pause of this process is not mistaken for its silence.
+    package func isExceeded(by silence: Silence, now: Int64) -> Bool {
+        let wasSilentAtStart = start - silence.probed >= duration
+        return wasSilentAtStart || now - max(start, silence.heard) >= duration && now - silence.probed >= duration / 2
+    }
 }

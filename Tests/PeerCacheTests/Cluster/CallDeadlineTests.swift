@@ -79,12 +79,16 @@ import Testing
         let single: RequestKind = batch == .getMany ? .get : .set
         try await withScriptedOwner { request, connection, peer in
             guard request.kind == batch || request.kind == single else { return false }
-            let id = request.id, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
+            let id = request.id, kind = request.kind, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
             Task {
                 try await Task.sleep(for: delay)
-                var refusal = WireResponse(id: id, status: .notOwner)
+                // An owner refuses the keys of a `setMany` one by one.
+                var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
                 refusal.placement = peer.core.table.routing.digest
-                connection.respond(refusal)
+                [1, 1 as UInt8].withUnsafeBytes { refused in
+                    if kind == .setMany { refusal.value = refused }
+                    connection.respond(refusal)
+                }
             }
             return true
         } _: { cache, owner in

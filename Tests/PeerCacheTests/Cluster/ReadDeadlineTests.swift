@@ -36,9 +36,11 @@ import Testing
     }
 
     /// The owner stalls for less time than the connection needs to declare it silent, so only the call's deadline can end the read.
-    @Test func readGivesUpOnAnUnresponsiveOwner() async throws {
+    @Test(arguments: [false, true]) func readGivesUpOnAnUnresponsiveOwner(isRetry: Bool) async throws {
         try await eventually("the read gives up") {
-            try await !readWaitsForOwner { id, connection in
+            let refuses = Lock(isRetry)
+            return try await !readWaitsForOwner { id, connection in
+                if refuses.withLock({ exchange(&$0, with: false) }) { return connection.respond(WireResponse(id: id, status: .notOwner)) }
                 Thread.sleep(forTimeInterval: 1.45)
                 connection.respond(WireResponse(id: id, status: .absent))
             }

@@ -63,17 +63,16 @@ private final class Bench<Waiter> {
         #expect(table.count == 0 && table.takeAll().isEmpty)
     }
 
-    @Test func silenceLimitCountsFromTheLastSignOfLife() {
+    @Test func silenceExpiresOnlyRequestsWithALimit() {
         var table = RequestTable<String>(countMax: 8)
         _ = table.insert("limited", sentNanoseconds: 100, deadlineNanoseconds: .max, silenceLimit: SilenceLimit(40, from: 100))
         _ = table.insert("unlimited", sentNanoseconds: 100, deadlineNanoseconds: .max)
-        #expect([119, 120].map { table.needsProbe(heard: 0, now: $0) } == [false, true])
-        #expect([149, 150].map { table.needsProbe(heard: 130, now: $0) } == [false, true])
-        let times: [(now: Int64, silentSince: Int64?)] = [(139, 0), (160, nil), (169, 130), (170, 130)]
-        let expired = times.map { table.takeExpired(nowNanoseconds: $0.now, sentBefore: .min, silentSince: $0.silentSince).map(\.waiter) }
-        #expect(expired == [[], [], [], ["limited"]])
         let needsProbe = table.needsProbe(heard: 0, now: 200)
-        #expect(!needsProbe)
+        let withoutProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min)
+        let withProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min, silence: .init(heard: 0, probed: 110))
+        let stillNeedsProbe = table.needsProbe(heard: 0, now: 200)
+        #expect(needsProbe && !stillNeedsProbe)
+        #expect(withoutProbe.isEmpty && withProbe.map(\.waiter) == ["limited"])
     }
 
     @Test(arguments: Seeds.chosen(1...50)) func behavesLikeAModel(seed: UInt64) {

@@ -1,0 +1,27 @@
+import PeerCacheTransport
+import Testing
+
+@Suite struct SilenceLimitTests {
+    private let limit = SilenceLimit(40, from: 100)
+
+    private func expiry(heard: Int64, probed: Int64) -> Int64? {
+        (100...1_000).first { limit.isExceeded(by: .init(heard: heard, probed: probed), now: $0) }
+    }
+
+    @Test func probeIsDueAfterAQuarterOfTheLimit() {
+        #expect([109, 110].map { limit.needsProbe(heard: 0, now: $0) } == [false, true])
+        #expect([139, 140].map { limit.needsProbe(heard: 130, now: $0) } == [false, true])
+    }
+
+    @Test func limitCountsFromTheStartOrTheLastSignOfLife() {
+        #expect(expiry(heard: 0, probed: 110) == 140)
+        #expect(expiry(heard: 130, probed: 140) == 170)
+    }
+
+    @Test func lateProbeStillGetsHalfOfTheLimit() { #expect(expiry(heard: 0, probed: 500) == 520) }
+
+    @Test func requestDoesNotWaitForAPeerThatHasAlreadyBeenSilentForTheLimit() {
+        #expect(expiry(heard: 0, probed: 60) == 100)
+        #expect(expiry(heard: 0, probed: 61) == 140)
+    }
+}
