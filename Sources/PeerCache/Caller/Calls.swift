@@ -214,6 +214,9 @@ extension LocalPeer {
     /// Calls can be made. The connection of a peer that was killed stays in the directory for a moment, and takes none.
     func isConnected(to other: PeerID) -> Bool { directory.connection(to: other)?.takesCalls ?? false }
 
+    /// Whether this peer is in a minority and the other peer is unresponsive. A write is not sent then, so that it fails without effect.
+    func isCutOff(from other: PeerID) -> Bool { !isObserver && lease.hasLapsed && directory.connection(to: other)?.isSilent == true }
+
     /// Waits until there is another placement, or a connection to the peer. False: neither came in time.
     @discardableResult
     func waitForPath(to other: PeerID?, orChangeOf digest: UInt64, within patience: Duration) async -> Bool {

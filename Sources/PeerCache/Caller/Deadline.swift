@@ -39,9 +39,10 @@ extension LocalPeer {
     /// The time that a call without a loader may take, in nanoseconds.
     var callTimeout: Int64 { max(requestPatience.nanoseconds, CallerOperation.minimumTimeout) }
 
-    /// Returns the deadline of a call that begins now.
+    /// Returns the deadline of an operation that begins now.
     func makeDeadline() -> Deadline {
-        Deadline(nanoseconds: ClusterClock.monotonicNanoseconds + callTimeout, requestTimeout: requestPatience.nanoseconds)
+        Deadline(
+            nanoseconds: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit), requestTimeout: requestPatience.nanoseconds)
     }
 }
 

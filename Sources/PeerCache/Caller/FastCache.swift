@@ -274,6 +274,7 @@ extension FastCache {
     private func write(
         _ content: Content, to key: HashedKey, olderThan written: Stamp?, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<Written> {
+        if peer.isCutOff(from: owner) { return notServing() }
         let kind: RequestKind = if written != nil { .removeOlder } else if case .tombstone = content { .remove } else { .set }
         switch await send(kind, content, of: key, to: owner, deadline, { if let written { $0.stamp = written } }) {
         case .success(let response):
@@ -452,6 +453,6 @@ extension FastCache {
     }
 
     private var unsettled: PeerCacheError {
-        PeerCacheError(.peerUnreachable, "The key's owner did not finish taking it over in time. Nothing was changed.")
+        PeerCacheError(.peerUnreachable, "The key's owner was not ready to serve it in time. Nothing was changed.")
     }
 }

@@ -140,6 +140,7 @@ extension UntypedCache {
         let isRemoval = pairs[0].value == nil
         var rest = indices[...], left: [Left] = []
         while !rest.isEmpty {
+            if peer.isCutOff(from: owner) { return left + rest.map(Left.init) }
             var bytes: [UInt8] = [], count = 0
             for index in rest.prefix(WireLimits.keysMax) {
                 let pair = pairs[index]

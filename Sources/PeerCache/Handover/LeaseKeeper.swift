@@ -1,3 +1,4 @@
+internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
@@ -8,6 +9,8 @@ final class LeaseKeeper: Sendable {
     private struct State {
         var lease: OwnershipLease
         var isPermanent = false
+        /// The generation in which an isolation was last logged.
+        var loggedGeneration: UInt64 = 0
     }
 
     private let state: Lock<State>
@@ -95,12 +98,22 @@ final class LeaseKeeper: Sendable {
         isCancelled.withLock { $0 = true }
     }
 
+    private func logIsolation(to logger: Logger) {
+        let isNew = state.withLock { state in
+            state.lease.status == .heldInIsolation
+                && exchange(&state.loggedGeneration, with: state.lease.generation) != state.lease.generation
+        }
+        guard isNew else { return }
+        logger.notice("continuing without a majority of the cluster; if the other peers return, their values replace those written here")
+    }
+
     private func sendRenewals(_ core: LocalPeer) {
         var voters: [PeerID] = []
         update(core) { lease, now in
             lease.tick(now: now)
             voters = lease.voters
         }
+        logIsolation(to: core.logger)
         let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
             core.directory.connection(to: voter)?.call(nowNanoseconds: sentAt, deadlineNanoseconds: deadline) { [weak core] answer in

@@ -50,6 +50,11 @@ extension ByteCache {
         return try await write()
     }
 
+    /// Runs the reads of one command under one deadline, unless the cache has a loader.
+    package func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
+        await Deadline.limit(to: core.readDeadline(keyCount: keyCount), body)
+    }
+
     /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.
     package var now: Stamp { Stamp(clock: core.peer.clock.reading(), origin: .max) }
 
@@ -76,7 +81,8 @@ extension ByteCache {
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
-                        let patience = core.peer.requestPatience
+                        var patience = core.peer.requestPatience
+                        patience.silenceLimit = core.peer.makeDeadline().nanosecondsLeft
                         let answer = await core.call(owner, .validate, value: batch.encoded, patience: patience, leavesSilent: true) {
                             $0.guardStamp = stamp
                         }

@@ -167,7 +167,8 @@ package struct LockedKeys: Sendable {
             return looks.isEmpty ? .retry : .locked(LockReply(valueBytesMax: peer.valueBytesMax, looks: looks))
         }
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
-        let patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+        var patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+        patience.silenceLimit = Deadline(nanoseconds: lock.deadline, requestTimeout: patience.nanoseconds).nanosecondsLeft
         let answer = await cache.call(owner, .lock, value: batch.encoded, patience: patience, leavesSilent: true) {
             ($0.turn, $0.ttlMilliseconds) = (lock.token, UInt64(wait / 1_000_000))
             if withValues { $0.flags.formUnion(.value) }

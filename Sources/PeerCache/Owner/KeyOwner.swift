@@ -171,7 +171,7 @@ struct KeyOwner: KeyHolder {
                 peer.journal.note(key, of: cache, stored.stamp, at: peer.me)
             }
             guard OwnerWrite.mayAcknowledge(storedIn: generation, current: peer.lease.generation, holdsLease: peer.lease.isHeld) else {
-                throw PeerCacheError(.indeterminate, "The key's owner lost contact with the cluster before the write was acknowledged.")
+                throw PeerCacheError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }
         }
         if let side = side.take() { peer.copies.ended(side) }

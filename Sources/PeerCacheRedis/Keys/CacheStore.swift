@@ -77,6 +77,10 @@ final class CacheStore: KeyStore {
         try await cache.lock(keys, mode, valueBytesMax: valueBytesMax, until: deadline).map { CacheLocks(keys: $0, expiry: expiry) }
     }
 
+    func withReadDeadline(keyCount: Int, _ body: () async -> Reply) async -> Reply {
+        await cache.withReadDeadline(keyCount: keyCount, body)
+    }
+
     var now: Stamp { cache.now }
 
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool { await cache.areUnchanged(keys, since: stamp) }

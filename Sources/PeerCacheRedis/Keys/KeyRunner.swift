@@ -98,16 +98,23 @@ struct KeyRunner: Sendable {
     // MARK: With others
 
     /// Finishes a command that uses one key, or that only reads.
-    ///
-    /// Several keys are read without locks, and are locked and read again if one of them was written in the meantime. A strict cache
-    /// always needs the locks, so it reads without them only to run its loader.
     func run(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
-        let skipsUnlockedRead = plan.steps.count > 1 && store.isStrict && !store.loads
+        guard plan.steps.count > 1 else { return plan.combine(await run(plan.steps, progress.replies)) }
+        return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
+    }
+
+    /// Reads several keys without locks, and locks and reads them again if one of them was written in the meantime. A strict cache
+    /// always needs the locks, so it reads without them only to run its loader.
+    private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
+        let skipsUnlockedRead = store.isStrict && !store.loads
+        let firstDeadline = limits.lockDeadline(keyCount: plan.steps.count), unansweredReads = store.unansweredReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        guard plan.steps.count > 1, !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
+        guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
-            let keys = Array(Set(keys(of: plan))), deadline = limits.lockDeadline(keyCount: keys.count)
+            let keys = Array(Set(keys(of: plan)))
+            // Time spent on an unavailable owner counts against the deadline. Time spent on locks or loads does not.
+            let deadline = store.unansweredReads == unansweredReads ? limits.lockDeadline(keyCount: keys.count) : firstDeadline
             let locks = try await LockedKeys.retrying {
                 try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
             }

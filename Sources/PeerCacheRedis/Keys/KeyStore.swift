@@ -89,6 +89,8 @@ protocol KeyStore: Sendable {
     /// Locks and reads distinct keys, within `LockedKeys.retrying`. Returns nil if an owner runs a version without locks.
     /// - Parameter valueBytesMax: the limit for all values together, or nil if their bytes are not needed. A strict cache then reads nothing.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
+    /// Runs the reads of one command under one deadline, unless the cache has a loader.
+    func withReadDeadline(keyCount: Int, _ body: () async -> Reply) async -> Reply
     /// The cluster's time.
     var now: Stamp { get }
     /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
@@ -108,6 +110,8 @@ protocol KeyStore: Sendable {
 
 extension KeyStore {
     var unansweredReads: Int { 0 }
+
+    func withReadDeadline(keyCount: Int, _ body: () async -> Reply) async -> Reply { await body() }
 
     /// As ``change(_:_:)``. A value that is too long for the key's owner, which may take less than this peer, removes the old one as it does here.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {

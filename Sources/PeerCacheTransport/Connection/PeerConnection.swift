@@ -100,6 +100,9 @@ package final class PeerConnection: Sendable {
         if record.hasLegacyTags { state.withLock { $0.frames = OutboundFrames(hasLegacyTags: true) } }
     }
 
+    /// Whether the peer has sent nothing for ``ConnectionLimits/silentMax``, although it was probed.
+    package var isSilent: Bool { state.withLock { $0.isSilent } }
+
     /// Whoever is on the path can read what goes over it.
     package var isPlain: Bool { sealer == nil && !usesTLS }
 

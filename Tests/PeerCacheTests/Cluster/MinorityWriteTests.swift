@@ -1,0 +1,31 @@
+import Foundation
+import NIOCore
+import NIOPosix
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+
+@Suite(.timeLimit(.minutes(2))) struct MinorityWriteTests {
+    /// The scripted owner has the lower id, so it is the majority of a cluster of two.
+    @Test(arguments: [false, true]) func writeIsNotSentToAnUnresponsiveOwner(isBatch: Bool) async throws {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        defer { group.shutdownGracefully { _ in } }
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
+            try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }) { owner, _ in
+                try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                let isPaused = Lock(true)
+                defer { isPaused.withLock { $0 = false } }
+                group.next().execute { while isPaused.withLock(\.self) { Thread.sleep(forTimeInterval: 0.01) } }
+                try await eventually("the owner is silent or has been declared dead") {
+                    peer.core.lease.hasLapsed && peer.core.directory.connection(to: owner.id)?.isSilent != false
+                }
+                try await expectError(.peerUnreachable) {
+                    if isBatch { try await cache.setMany([1: 1, 2: 2]) } else { try await cache.set(1, 1) }
+                }
+            }
+        }
+    }
+}
