@@ -26,8 +26,8 @@ final class DeployChild {
     private let process: ChildProcess
     private let shared = Shared()
 
-    init(seeds: [String], _ log: LoadLog) throws {
-        process = try ChildProcess.another(["deploy-peer"] + seeds.flatMap { ["--seed", $0] })
+    init(seeds: [String], _ cluster: DeployCluster, _ log: LoadLog) throws {
+        process = try ChildProcess.another(["deploy-peer"] + cluster.arguments + seeds.flatMap { ["--seed", $0] })
         var line = ""
         while !line.hasPrefix("listens ") { line = try process.readLine() }
         address = String(line.dropFirst("listens ".count))

@@ -18,9 +18,10 @@ struct DeployCommand: AsyncParsableCommand {
     @Flag(help: "Print one JSON object per figure and line.") var json = false
     @Option(help: "Rounds; the figures are medians.") var rounds = 1
     @Option(help: "Processes that hold keys.") var peers = 5
-    @Option(help: "Keys, of about 100 bytes each.") var keys = 100_000
+    @Option(help: "Keys.") var keys = 100_000
     @Option(help: "Reads per second.") var rate = 5_000
     @Option(help: "Of rolling,hasty,kill,join,second.") var parts = "rolling,hasty,kill,join,second"
+    @OptionGroup var cluster: DeployCluster
 
     func validate() throws {
         guard peers >= 3, keys >= 1, rate >= 100, rounds >= 1 else { throw ValidationError("--peers 3, --keys 1, --rate 100 at least") }
@@ -44,10 +45,10 @@ struct DeployCommand: AsyncParsableCommand {
         defer { for child in children { child.killAtOnce() } }
         let first = part == "second" ? 1 : part == "join" ? peers - 1 : peers
         for _ in 0..<first {
-            children.append(try DeployChild(seeds: children.first.map { [$0.address] } ?? [], log))
+            children.append(try DeployChild(seeds: children.first.map { [$0.address] } ?? [], cluster, log))
         }
-        let peer = try CachePeer(configuration: DeployCluster.configuration(seeds: [children[0].address], weight: 0))
-        let cache = DeployCluster.cache(of: peer) { log.add(1) }
+        let peer = try CachePeer(configuration: cluster.configuration(seeds: [children[0].address], weight: 0))
+        let cache = cluster.cache(of: peer) { log.add(1) }
         let running = Task { try await peer.run() }
         defer { running.cancel() }
         try await ready(children)
@@ -63,12 +64,12 @@ struct DeployCommand: AsyncParsableCommand {
             for _ in 0..<peers {
                 let old = children.removeFirst()
                 if part == "rolling" { old.terminate() } else { old.killAtOnce() }
-                children.append(try DeployChild(seeds: children.map(\.address), log))
+                children.append(try DeployChild(seeds: children.map(\.address), cluster, log))
                 if part == "rolling" { try await ready(children) } else { try await Task.sleep(for: .seconds(2)) }
             }
         case "kill":
             children.remove(at: peers / 2).killAtOnce()
-        default: children.append(try DeployChild(seeds: [children[0].address], log))
+        default: children.append(try DeployChild(seeds: [children[0].address], cluster, log))
         }
         try await ready(children)
         try await Task.sleep(for: .seconds(3))
@@ -79,6 +80,7 @@ struct DeployCommand: AsyncParsableCommand {
         measurements.add("deploy.\(part).drop", 100 * load.worst(log), "pp")
         measurements.add("deploy.\(part).failed", Double(load.failures), "reads")
         measurements.add("deploy.\(part).p99", load.recorder.microseconds(99) / 1000, "ms")
+        measurements.add("deploy.\(part).longest", load.recorder.microseconds(100) / 1000, "ms")
         measurements.add("deploy.\(part).p99.firstSecond", load.firstSecond.microseconds(99) / 1000, "ms")
     }
 
@@ -95,8 +97,8 @@ struct DeployCommand: AsyncParsableCommand {
     private func fill(_ cache: Cache<Int, String>) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for start in 0..<64 {
-                group.addTask { [keys] in
-                    for key in stride(from: start, to: keys, by: 64) { try await cache.set(key, DeployCluster.value(key)) }
+                group.addTask { [keys, cluster] in
+                    for key in stride(from: start, to: keys, by: 64) { try await cache.set(key, cluster.value) }
                 }
             }
             try await group.waitForAll()

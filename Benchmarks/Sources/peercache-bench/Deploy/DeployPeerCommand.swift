@@ -10,11 +10,12 @@ struct DeployPeerCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "deploy-peer", shouldDisplay: false)
 
     @Option var seed: [String] = []
+    @OptionGroup var cluster: DeployCluster
 
     func run() async throws {
         ChildProcess.endWithStandardInput()
-        let peer = try CachePeer(configuration: DeployCluster.configuration(seeds: seed))
-        let cache = DeployCluster.cache(of: peer)
+        let peer = try CachePeer(configuration: cluster.configuration(seeds: seed))
+        let cache = cluster.cache(of: peer)
         let services = ServiceGroup(services: [peer], gracefulShutdownSignals: [.sigterm], logger: Logger(label: "bench"))
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await services.run() }
@@ -47,26 +48,38 @@ struct DeployPeerCommand: AsyncParsableCommand {
 }
 
 /// What all processes of ``DeployCommand`` have in common.
-enum DeployCluster {
-    static func configuration(seeds: [String], weight: Int = 1) -> CachePeerConfiguration {
+struct DeployCluster: ParsableArguments {
+    @Option(help: "The memory of each process, in MiB.") var memory = 128
+    @Option(help: "The size of a value, in bytes.") var valueBytes = 100
+
+    func validate() throws {
+        guard (16...32_768).contains(memory), (1...1_000_000).contains(valueBytes) else {
+            throw ValidationError("--memory must be 16...32768, and --value-bytes 1...1000000")
+        }
+    }
+
+    /// The options that give a child process the same settings.
+    var arguments: [String] { ["--memory", "\(memory)", "--value-bytes", "\(valueBytes)"] }
+
+    func configuration(seeds: [String], weight: Int = 1) -> CachePeerConfiguration {
         var configuration = CachePeerConfiguration(cluster: "bench")
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.discovery = .peers(seeds)
         configuration.security = .sharedSecret("a secret of the benchmark, long enough")
-        configuration.memory = .megabytes(128)
+        configuration.memory = .megabytes(memory)
         configuration.identity.weight = weight
         configuration.logger.logLevel = .error
         return configuration
     }
 
     /// No near copies: every read shows what the cluster holds. A load takes as long as a query.
-    static func cache(of peer: CachePeer, loaded: @escaping @Sendable () -> Void = {}) -> Cache<Int, String> {
+    func cache(of peer: CachePeer, loaded: @escaping @Sendable () -> Void = {}) -> Cache<Int, String> {
         peer.cache("deploy", key: Int.self, value: String.self, options: CacheOptions(copies: 2, nearFor: .zero)) { key in
             loaded()
             try await Task.sleep(for: .milliseconds(20))
-            return value(key)
+            return value
         }
     }
 
-    static func value(_ key: Int) -> String { "value of \(key), of about a hundred bytes: " + String(repeating: "x", count: 60) }
+    var value: String { String(repeating: "x", count: valueBytes) }
 }
