@@ -4,20 +4,9 @@ extension VoterMachine {
     mutating func query(_ effects: inout [Effect]) {
         guard queryAt.map({ $0 <= now }) ?? true else { return }
         queryAt = now + configuration.queryEvery
-        timesQueried += 1
         var wanted = SortedMap<PeerID, SlotSet>()
-        var lost = held
-        lost.formUnion(listed)
-        // The lists of slots that this peer votes on are dropped in the same way, with every fourth round.
-        lost.subtract(timesQueried % 4 == 0 ? silent : mine)
-        lost.subtract(left)
-        for slot in lost.slots {
-            let voters = voters(slot)
-            let silent = voters.filter { $0 != me && told[$0]?.voting.contains(slot) != true }
-            if silent.isEmpty, !voters.isEmpty {
-                if voting.contains(slot) { close(slot) } else { forget(slot, &effects) }
-            }
-            for peer in silent where present.contains(peer) { wanted.insert(slot, for: peer) }
+        for slot in unfinished.slots {
+            for peer in finish(slot, &effects) where present.contains(peer) { wanted.insert(slot, for: peer) }
         }
         for (peer, slots) in zip(wanted.keys, wanted.values) {
             let all = slots.slots
@@ -28,10 +17,34 @@ extension VoterMachine {
         }
     }
 
-    mutating func queryAnswered(by peer: PeerID, asked slots: SlotSet, _ answer: Answer) {
+    /// Slots for which this peer keeps entries or lists only until all of their voters vote.
+    private var unfinished: SlotSet {
+        var lost = held
+        lost.subtract(mine)
+        lost.formUnion(listed)
+        lost.subtract(silent)
+        lost.subtract(left)
+        return lost
+    }
+
+    /// Drops what is kept for a slot if all of its voters vote. This should happen promptly, because every list that is still open at the
+    /// next placement change makes that change slower.
+    ///
+    /// - Returns: The voters that are not known to vote yet.
+    @discardableResult private mutating func finish(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
+        let voters = voters(slot)
+        let silent = voters.filter { $0 != me && told[$0]?.voting.contains(slot) != true }
+        if silent.isEmpty, !voters.isEmpty {
+            if voting.contains(slot) { close(slot) } else { forget(slot, &effects) }
+        }
+        return silent
+    }
+
+    mutating func queryAnswered(by peer: PeerID, asked slots: SlotSet, _ answer: Answer, _ effects: inout [Effect]) {
         guard case .sealed(let answer) = answer else { return }
         if told[peer] == nil { told[peer] = Told() }
         told.change(peer) { $0.voting.formUnion(answer.voting.intersection(slots)) }
+        for slot in answer.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
     }
 
     /// All voters vote. Whoever is asked from now on has left this list or a later one, so the former lists need no mention.

@@ -48,6 +48,8 @@ extension VoterMachine {
     mutating func ask(_ effects: inout [Effect]) {
         for peer in toAsk.keys {
             guard retryAt[peer].map({ $0 <= now }) ?? true, var slots = toAsk[peer] else { continue }
+            // Each answer can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
+            if isSealing(peer) { continue }
             slots.subtract(voting)
             let all = slots.intersection(mine).slots
             for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
@@ -61,6 +63,10 @@ extension VoterMachine {
             toAsk[peer] = nil
             retryAt[peer] = nil
         }
+    }
+
+    private func isSealing(_ peer: PeerID) -> Bool {
+        calls.values.contains { if case .seal(peer, _) = $0 { true } else { false } }  // The order does not matter.
     }
 
     // MARK: Answers

@@ -64,7 +64,6 @@ package struct VoterMachine: Sendable {
 
     // What was lost.
     var queryAt: Instant?
-    var timesQueried = 0
 
     var calls: [CallID: Call] = [:]  // looked up, never iterated but for its values' sets
     var lastCall: CallID = 0
@@ -147,6 +146,7 @@ package struct VoterMachine: Sendable {
         }
         ask(&effects)
         fetch(&effects)
+        if silentCount == 0, voting != before { queryAt = nil }
         query(&effects)
         let isNew = if case .placement = input { true } else { false }
         if isNew || voting != before { effects.append(.votes(voting)) }
@@ -182,7 +182,7 @@ package struct VoterMachine: Sendable {
     private mutating func answered(_ id: CallID, _ answer: Answer, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
         case .seal(let peer, let slots): sealAnswered(by: peer, asked: slots, answer, &effects)
-        case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, answer)
+        case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, answer, &effects)
         case .pull(let peer, let request): pulled(id, from: peer, request: request, answer, &effects)
         case nil: break  // asked under a placement of before
         }
