@@ -155,7 +155,7 @@ struct KeyOwner: KeyHolder {
         var side: Int?
         defer { if let side { peer.copies.ended(side) } }
         let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn) {
-            if options.ackedBy == 1, options.copies > 1 { side = peer.copies.began() }
+            if options.ackedBy < options.copies { side = peer.copies.began() }
             return store(write, to: key)
         }
         guard case .copy(let count, let isRequired) = stored.step else { return stored }
@@ -166,10 +166,10 @@ struct KeyOwner: KeyHolder {
             let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
             if !isConfirmed {
                 guard !isRequired, let side else { throw unconfirmed }
-                // This peer may have been cut off without knowing it yet.
                 peer.copies.sends(side, key.hash, to: stored.others)
-                peer.journal.note(key, of: cache, stored.stamp, at: peer.me)
             }
+            // This peer may have been cut off without knowing it yet, together with the replicas that have confirmed the write.
+            if write.limit == nil, !isConfirmed || count < stored.others.count { peer.journal.note(key, of: cache, stored.stamp, at: peer.me) }
             guard OwnerWrite.mayAcknowledge(storedIn: generation, current: peer.lease.generation, holdsLease: peer.lease.isHeld) else {
                 throw PeerCacheError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }
