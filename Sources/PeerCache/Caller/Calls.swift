@@ -215,7 +215,10 @@ extension LocalPeer {
     func isConnected(to other: PeerID) -> Bool { directory.connection(to: other)?.takesCalls ?? false }
 
     /// Whether this peer is in a minority and the other peer is unresponsive. A write is not sent then, so that it fails without effect.
-    func isCutOff(from other: PeerID) -> Bool { !isObserver && lease.hasLapsed && directory.connection(to: other)?.isSilent == true }
+    func isCutOff(from other: PeerID) -> Bool {
+        guard !isObserver, lease.hasLapsed, let connection = directory.connection(to: other) else { return false }
+        return ClusterClock.monotonicNanoseconds - connection.heardNanoseconds > lease.duration.nanosecondsSaturating / 2
+    }
 
     /// Waits until there is another placement, or a connection to the peer. False: neither came in time.
     @discardableResult

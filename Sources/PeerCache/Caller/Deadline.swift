@@ -44,14 +44,16 @@ extension LocalPeer {
         Deadline(
             nanoseconds: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit), requestTimeout: requestPatience.nanoseconds)
     }
+
+    /// Returns the deadline of a call for many keys that begins now, in monotonic nanoseconds.
+    ///
+    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another.
+    func batchDeadline(keyCount: Int) -> Int64 {
+        ClusterClock.monotonicNanoseconds + callTimeout * Int64(max(keyCount - 1, 0) / WireLimits.keysMax + 1)
+    }
 }
 
 extension UntypedCache {
     /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.
-    ///
-    /// The read gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another.
-    func readDeadline(keyCount: Int) -> Int64 {
-        guard loader == nil else { return .max }
-        return ClusterClock.monotonicNanoseconds + peer.callTimeout * Int64(max(keyCount - 1, 0) / WireLimits.keysMax + 1)
-    }
+    func readDeadline(keyCount: Int) -> Int64 { loader == nil ? peer.batchDeadline(keyCount: keyCount) : .max }
 }

@@ -47,12 +47,10 @@ extension UntypedCache {
         let index: Int
         /// It was in a request that has not been answered.
         var mayBeWritten = false
-        /// The deadline of the request that failed to write it, in monotonic nanoseconds.
-        let deadline: Int64
+        /// The deadline of the call in monotonic nanoseconds, if a batch has failed to write the pair.
+        var deadline = Int64.max
 
-        init(_ index: Int) { self.init(index, deadline: .max) }
-
-        init(_ index: Int, deadline: Int64) { (self.index, self.deadline) = (index, deadline) }
+        init(_ index: Int) { self.index = index }
     }
 
     private func write(_ left: Left, of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async throws {
@@ -87,11 +85,13 @@ extension UntypedCache {
                 shares.append((owner, [index]))
             }
         }
+        let deadline = peer.batchDeadline(keyCount: pairs.count)
         return await withTaskGroup(of: [Left].self) { group in
             for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter) } }
-            left += await storeMany(own, of: pairs, ttl: ttl, jitter)
-            for await more in group { left += more }
-            return left
+            var failed = await storeMany(own, of: pairs, ttl: ttl, jitter)
+            for await more in group { failed += more }
+            for place in failed.indices { failed[place].deadline = deadline }
+            return left + failed
         }
     }
 
@@ -152,15 +152,12 @@ extension UntypedCache {
                 count += 1
             }
             let begun = Stamp(clock: peer.clock.reading(), origin: 0), mark = peer.pendingRemovals.mark
-            let deadline = peer.makeDeadline().nanoseconds
             let answer = await call(owner, .setMany, value: bytes, patience: peer.requestPatience) {
                 ($0.stamp, $0.ttlMilliseconds, $0.jitter) = (begun, ttl.map { UInt64($0.millisecondsRoundedUp) }, jitter)
                 if isRemoval { $0.flags = .tombstone }
             }
             guard case .success(let response) = answer, response.status == .ok, response.value.readableBytes == count else {
-                var unwritten = rest.enumerated().map { place, index in
-                    Left(index, deadline: deadline + peer.callTimeout * Int64(place / WireLimits.keysMax))
-                }
+                var unwritten = rest.map(Left.init)
                 if case .failure(let failure) = answer, [.closed, .timedOut].contains(failure) {
                     for place in 0..<count { unwritten[place].mayBeWritten = true }
                 }
@@ -168,7 +165,7 @@ extension UntypedCache {
             }
             for (index, isLeft) in zip(rest, response.value.readableBytesView) {
                 guard isLeft == 0 else {
-                    left.append(Left(index, deadline: deadline))
+                    left.append(Left(index))
                     continue
                 }
                 let key = pairs[index].key

@@ -14,7 +14,7 @@ final class LeaseKeeper: Sendable {
     }
 
     private let state: Lock<State>
-    private let duration: Duration
+    let duration: Duration
     private let isolationTimeout: Duration
     /// In monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)

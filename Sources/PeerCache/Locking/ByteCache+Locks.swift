@@ -81,8 +81,8 @@ extension ByteCache {
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
-                        var patience = core.peer.requestPatience
-                        patience.silenceLimit = core.peer.makeDeadline().nanosecondsLeft
+                        // The command's deadline does not apply, because an owner that times out is assumed to have failed.
+                        let patience = core.peer.requestPatience
                         let answer = await core.call(owner, .validate, value: batch.encoded, patience: patience, leavesSilent: true) {
                             $0.guardStamp = stamp
                         }

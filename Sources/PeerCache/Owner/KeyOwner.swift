@@ -169,7 +169,9 @@ struct KeyOwner: KeyHolder {
                 peer.copies.sends(side, key.hash, to: stored.others)
             }
             // This peer may have been cut off without knowing it yet, together with the replicas that have confirmed the write.
-            if write.limit == nil, !isConfirmed || count < stored.others.count { peer.journal.note(key, of: cache, stored.stamp, at: peer.me) }
+            if write.limit == nil, !isConfirmed || count < stored.others.count {
+                peer.journal.note(key, of: cache, stored.stamp, at: peer.me)
+            }
             guard OwnerWrite.mayAcknowledge(storedIn: generation, current: peer.lease.generation, holdsLease: peer.lease.isHeld) else {
                 throw PeerCacheError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }

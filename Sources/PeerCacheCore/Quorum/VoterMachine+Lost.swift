@@ -8,13 +8,17 @@ extension VoterMachine {
         for slot in unfinished.slots {
             for peer in finish(slot, &effects) where present.contains(peer) { wanted.insert(slot, for: peer) }
         }
-        for (peer, slots) in zip(wanted.keys, wanted.values) {
+        for (peer, slots) in zip(wanted.keys, wanted.values) where !isQuerying(peer) {
             let all = slots.slots
             for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
                 let part = SlotSet(all[start..<min(all.count, start + Seal.slotsMax)])
                 call(.seal(Seal(placement: placement.digest, slots: part, isQuery: true)), of: peer, as: .query(peer, part), &effects)
             }
         }
+    }
+
+    private func isQuerying(_ peer: PeerID) -> Bool {
+        calls.values.contains { if case .query(peer, _) = $0 { true } else { false } }  // The order does not matter.
     }
 
     /// Slots for which this peer keeps entries or lists only until all of their voters vote.

@@ -37,7 +37,7 @@ extension VoterMachine {
     mutating func askAgain() {
         guard silentCount > 0, askAgainAt.map({ $0 <= now }) ?? true else { return }
         askAgainAt = now + pause(configuration.askAgainEvery)
-        guard calls.isEmpty else { return }
+        guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         timesAsked += 1
         for slot in silent.slots where sourcesLeft[slot.index] == 0 {
             // Now and then everybody, in case the voters do not know enough.

@@ -13,7 +13,10 @@ struct ServerLimits: Sendable {
     var inputBytesMax = 64 << 20
 
     /// The monotonic time at which a command that starts now gives up waiting for the locks of its keys.
-    func lockDeadline(keyCount: Int) -> Int64 { ClusterClock.monotonicNanoseconds + 2_000_000_000 + Int64(keyCount) * 500_000 }
+    /// - Parameter spent: The nanoseconds of its timeout that the command has already used. It always gets time for one attempt.
+    func lockDeadline(keyCount: Int, spent: Int64 = 0) -> Int64 {
+        ClusterClock.monotonicNanoseconds + max(2_000_000_000 - spent, 250_000_000) + Int64(keyCount) * 500_000
+    }
 
     /// The limits for a key whose owner may accept only shorter values than this peer.
     func capped(byOwner bytesMax: Int) -> ServerLimits {

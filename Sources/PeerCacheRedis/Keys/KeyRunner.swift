@@ -1,6 +1,7 @@
 internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
+internal import PeerCacheTransport
 internal import Synchronization
 
 /// Does what commands want from keys of one cache. Steps of one key take effect in their order, as one change; those of different keys side by
@@ -107,14 +108,15 @@ struct KeyRunner: Sendable {
     /// always needs the locks, so it reads without them only to run its loader.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.loads
-        let firstDeadline = limits.lockDeadline(keyCount: plan.steps.count), unansweredReads = store.unansweredReads
+        let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.unansweredReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
             let keys = Array(Set(keys(of: plan)))
-            // Time spent on an unavailable owner counts against the deadline. Time spent on locks or loads does not.
-            let deadline = store.unansweredReads == unansweredReads ? limits.lockDeadline(keyCount: keys.count) : firstDeadline
+            // While reads of this cache fail, locking probably fails too, so it does not get a whole new timeout.
+            let isFailing = store.unansweredReads != unansweredReads
+            let deadline = limits.lockDeadline(keyCount: keys.count, spent: isFailing ? ClusterClock.monotonicNanoseconds - start : 0)
             let locks = try await LockedKeys.retrying {
                 try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
             }

@@ -30,9 +30,8 @@ extension PeerConnection {
     func sweep(nowNanoseconds: Int64) {
         let (expired, late, isStalled, asks) = state.withLock { state in
             let silentMax = limits.silentMax.nanosecondsSaturating
-            state.isSilent =
-                state.silence != nil && nowNanoseconds - state.askedNanoseconds > silentMax * 3 / 5
-                && nowNanoseconds - state.heardNanoseconds > silentMax
+            state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probed } ?? 0
+            state.isSilent = state.unansweredNanoseconds > silentMax * 3 / 5 && nowNanoseconds - state.heardNanoseconds > silentMax
             let expired = state.table.takeExpired(
                 nowNanoseconds: nowNanoseconds, sentBefore: state.isSilent ? nowNanoseconds - silentMax : .min,
                 silence: state.silence)

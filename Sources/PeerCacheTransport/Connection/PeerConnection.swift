@@ -42,6 +42,8 @@ package final class PeerConnection: Sendable {
         /// It has sent nothing for `silentMax`. Decided on the event loop, which reads first, so that a pause of this process is not taken for
         /// silence of the peer.
         var isSilent = false
+        /// How long the probe had been unanswered at the last sweep. A request with a shorter ``SilenceLimit`` is not sent.
+        var unansweredNanoseconds: Int64 = 0
         /// Gossip that was received and not yet handled, and the most there ever was.
         var gossipQueued = 0
         var gossipQueuedMost = 0
@@ -99,9 +101,6 @@ package final class PeerConnection: Sendable {
                 heardNanoseconds: ClusterClock.monotonicNanoseconds))
         if record.hasLegacyTags { state.withLock { $0.frames = OutboundFrames(hasLegacyTags: true) } }
     }
-
-    /// Whether the peer has sent nothing for ``ConnectionLimits/silentMax``, although it was probed.
-    package var isSilent: Bool { state.withLock { $0.isSilent } }
 
     /// Whoever is on the path can read what goes over it.
     package var isPlain: Bool { sealer == nil && !usesTLS }
@@ -176,9 +175,7 @@ package final class PeerConnection: Sendable {
         state.withLock { state in
             guard !state.isClosed, state.ending.deadline == nil else { return (.unreachable, false) }
             if leavesSilent, state.isSilent { return (.timedOut, false) }
-            if let silenceLimit, let silence = state.silence, silenceLimit.isExceeded(by: silence, now: nowNanoseconds) {
-                return (.timedOut, false)
-            }
+            if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds { return (.timedOut, false) }
             // As if sent long ago: it fails as soon as the peer is silent.
             let sent = leavesSilent ? .min : nowNanoseconds
             guard hasRoom(state),
@@ -266,6 +263,7 @@ package final class PeerConnection: Sendable {
         state.withLock { state in
             state.heardNanoseconds = now
             state.isSilent = false
+            state.unansweredNanoseconds = 0
             state.isReading = true
             state.answersRead = 0
             state.isFlushScheduled = true
@@ -273,7 +271,7 @@ package final class PeerConnection: Sendable {
     }
 
     /// When bytes last came from the peer.
-    var heardNanoseconds: Int64 { state.withLock { $0.heardNanoseconds } }
+    package var heardNanoseconds: Int64 { state.withLock { $0.heardNanoseconds } }
 
     /// Event loop only.
     func readEnded() {

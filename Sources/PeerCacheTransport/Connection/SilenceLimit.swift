@@ -14,7 +14,7 @@ package struct SilenceLimit: Sendable {
     }
 
     private let start: Int64
-    private let duration: Int64
+    let duration: Int64
 
     package init(_ duration: Int64, from start: Int64) { (self.duration, self.start) = (duration, start) }
 
@@ -23,7 +23,6 @@ package struct SilenceLimit: Sendable {
 
     /// The peer always gets half of the duration to answer the probe, so that a pause of this process is not mistaken for its silence.
     package func isExceeded(by silence: Silence, now: Int64) -> Bool {
-        let wasSilentAtStart = start - silence.probed >= duration
-        return wasSilentAtStart || now - max(start, silence.heard) >= duration && now - silence.probed >= duration / 2
+        now - max(start, silence.heard) >= duration && now - silence.probed >= duration / 2
     }
 }

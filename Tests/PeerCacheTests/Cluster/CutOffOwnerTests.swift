@@ -43,7 +43,9 @@ import Testing
     /// The replica that confirms the write is in the same minority, so the majority takes over from the third copy.
     @Test func olderValuesAreRemovedIfOnlyAReplicaInTheMinorityConfirmed() async throws {
         @Sendable func caches(_ peer: CachePeer) -> [Cache<Int, String>] {
-            [1, 2].map { peer.cache("acked\($0)", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: $0, nearFor: .zero)) }
+            [1, 2].map {
+                peer.cache("acked\($0)", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: $0, nearFor: .zero))
+            }
         }
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = caches($0) }) { cluster in
             let minority = cluster.peers[...1], majority = cluster.peers[2...], owner = cluster.peers[0]
@@ -55,15 +57,21 @@ import Testing
             }
             for (cache, key) in zip(caches(owner), keys) {
                 try await cache.set(key, "old")
-                try await eventually("the majority has a copy") { majority.contains { caches($0).contains { $0.name == cache.name && $0.core.held($0.core.key(key.keyBytes)) != nil } } }
+                try await eventually("the majority has a copy") {
+                    majority.contains { caches($0).contains { $0.name == cache.name && $0.core.held($0.core.key(key.keyBytes)) != nil } }
+                }
             }
 
             for peer in minority { peer.cutOff(from: majority.compactMap(\.address)) }
             for peer in majority { peer.cutOff(from: minority.compactMap(\.address)) }
-            try await eventually("the connections are closed") { majority.allSatisfy { owner.core.directory.connection(to: $0.core.me) == nil } }
+            try await eventually("the connections are closed") {
+                majority.allSatisfy { owner.core.directory.connection(to: $0.core.me) == nil }
+            }
             // On a busy machine the lease may end before a write, which then throws and promises nothing.
             var acknowledged: [Int] = []
-            for (index, cache) in caches(owner).enumerated() where (try? await cache.set(keys[index], "new")) != nil { acknowledged.append(index) }
+            for (index, cache) in caches(owner).enumerated() where (try? await cache.set(keys[index], "new")) != nil {
+                acknowledged.append(index)
+            }
 
             try await eventually("the majority has taken over", seconds: 90) {
                 majority.allSatisfy { $0.membersPresent.ids.count == 3 && $0.readiness.isReady }

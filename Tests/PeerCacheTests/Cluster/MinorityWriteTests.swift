@@ -19,12 +19,13 @@ import Testing
                 let isPaused = Lock(true)
                 defer { isPaused.withLock { $0 = false } }
                 group.next().execute { while isPaused.withLock(\.self) { Thread.sleep(forTimeInterval: 0.01) } }
-                try await eventually("the owner is silent or has been declared dead") {
-                    peer.core.lease.hasLapsed && peer.core.directory.connection(to: owner.id)?.isSilent != false
-                }
+                try await eventually("the lease has lapsed") { peer.core.lease.hasLapsed }
                 try await expectError(.peerUnreachable) {
                     if isBatch { try await cache.setMany([1: 1, 2: 2]) } else { try await cache.set(1, 1) }
                 }
+                isPaused.withLock { $0 = false }
+                try await Task.sleep(for: .milliseconds(200))
+                #expect(owner.count(of: .set) + owner.count(of: .setMany) == 0)
             }
         }
     }

@@ -19,9 +19,4 @@ import Testing
     }
 
     @Test func lateProbeStillGetsHalfOfTheLimit() { #expect(expiry(heard: 0, probed: 500) == 520) }
-
-    @Test func requestDoesNotWaitForAPeerThatHasAlreadyBeenSilentForTheLimit() {
-        #expect(expiry(heard: 0, probed: 60) == 100)
-        #expect(expiry(heard: 0, probed: 61) == 140)
-    }
 }

@@ -52,6 +52,11 @@ import WireSamples
         try await TransportBench.run(limits: { $0.silentMax = .seconds(10_000) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection, silenceLimit: 300_000_000) == .failure(.timedOut))
+            let isSent = Lock(false)
+            let refused = await connection.call(deadlineNanoseconds: .max, silenceLimit: 100_000_000) { _, _ in
+                isSent.withLock { $0 = true }
+            }
+            #expect(refused.map(\.status) == .failure(.timedOut) && !isSent.withLock(\.self), "the probe has been unanswered for longer")
             peer.closeBothWays()
         }
     }
