@@ -53,6 +53,33 @@ import Testing
         }
     }
 
+    /// The caller may have closed its end, repeated the write on the new connection, and then removed the key.
+    @Test func writeOnAReplacedConnectionIsRefused() async throws {
+        try await runAlone(testConfiguration()) { peer in
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+            try await ScriptedPeer.join(peer, weight: 0) { caller, outgoing in
+                try await eventually("the peer serves the key") { peer.core.isServing(cache.core.hash(1.keyBytes)) }
+                let incoming = try #require(peer.core.directory.connection(to: caller.id))
+                // An unanswered call keeps the replaced connection open.
+                async let unanswered = peer.core.request(.status, to: caller.id, Patience(.seconds(60)))
+                try await eventually("the call has arrived") { caller.count(of: .status) == 1 }
+                incoming.close(.duplicate)
+
+                let content = try value("late")
+                let answer = await outgoing.call(deadlineNanoseconds: .max) { id, frames in
+                    cache.core.withRequest(.set, about: 1.keyBytes, bringing: content) { request in
+                        request.id = id
+                        frames.append(request)
+                    }
+                }
+                #expect(answer.map(\.status) == .success(.notOwner))
+                #expect(cache.peek(1) == nil)
+                incoming.close(.leaving)
+                _ = await unanswered
+            }
+        }
+    }
+
     @Test(arguments: [1, 2]) func whatSomebodyWaitsForIsDone(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
             for (milliseconds, deadline) in [(-500, 60_000), (5_000, 1), (-5_000, 0)] as [(Int64, UInt32)] {
