@@ -19,7 +19,7 @@ import Testing
             handle(.placement(placement, present: Array(ids[1...2])))
         }
 
-        /// Handles an input. The monotonic time stands still, so no timer expires.
+        /// Handles an input. The monotonic time does not advance, so no timer expires.
         mutating func handle(_ input: VoterMachine.Input) {
             var effects: [VoterMachine.Effect] = []
             clock += 1
