@@ -80,6 +80,7 @@ extension SimulatedReplicas {
     }
 
     private func removeHere(_ index: Int, _ tag: Int, _ stamp: Stamp) {
+        trace?("\(now / 1_000_000) peer \(index) removes tag \(tag) at \(stamp.clock)")
         for cache in scenario.copies.indices {
             peers[index].store.removeTags([TagRemovalRecord(tag: Self.tag(tag), clock: stamp.clock)], in: CacheIndex(UInt16(cache)))
         }

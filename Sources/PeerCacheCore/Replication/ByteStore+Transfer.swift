@@ -71,20 +71,22 @@ extension ByteStore {
         _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext
     ) {
         guard let slot = Slot(index: bucket.slot) else { return }
-        var local: [(id: KeyID, key: HeldKey, stamp: Stamp)] = []
-        // Tombstones always stay. They only hide older values, and the removals of another group have to carry over.
+        var local: [(id: KeyID, key: HeldKey, stamp: Stamp, isRemoval: Bool)] = []
         _ = readBucket(bucket, now: context.now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-            if !info.isTombstone || info.isAbsence { local.append((id, HeldKey(cache: id.cache, bytes: Array(key)), info.stamp)) }
+            local.append((id, HeldKey(cache: id.cache, bytes: Array(key)), info.stamp, info.isTombstone && !info.isAbsence))
         }
         if local.isEmpty { return }
         var theirs: [HeldKey: Stamp] = [:]  // Used only for lookups.
         for (entry, id) in entries { theirs[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
 
-        for (id, key, stamp) in local where context.isConcerned(id.cache, slot) && theirs[key] != stamp {
+        for (id, key, stamp, isRemoval) in local where context.isConcerned(id.cache, slot) && theirs[key] != stamp {
             // If the source lacks the key, its watermark tells whether it may have dropped a newer version.
             let isPossiblyCurrent = theirs[key] != nil || stamp > floor(id.cache)
             let isKept =
                 switch mode {
+                // The removals of another group have to carry over. A tombstone below the watermark goes, because it would admit the
+                // writes between the two. A watermark cannot stand in for a version of the data source, though.
+                case _ where isRemoval: isPossiblyCurrent || shared.caches.pointee.isVersioned(id.cache.value)
                 case .replace(let since): stamp.clock >= since && isPossiblyCurrent
                 case .replaceDiverged(let since):
                     stamp.clock >= since && isPossiblyCurrent && (theirs[key] == nil || isReloadable(id.cache))

@@ -57,6 +57,34 @@ import Testing
         #expect(target.held(key) == nil)
     }
 
+    /// The source has dropped a newer value, for example because it expired. The tombstone would admit the writes between the two.
+    @Test func replacementDiscardsTombstoneBelowSourcesWatermark() throws {
+        target.applyTombstone(key, stamp(5))
+        source.apply(key, stamp(20))
+        _ = source.drop(key)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        target.apply(key, stamp(10))
+        #expect(target.held(key) == nil)
+    }
+
+    @Test func replacementKeepsTombstoneAboveSourcesWatermark() throws {
+        target.applyTombstone(key, stamp(30))
+        source.apply(key, stamp(20))
+        _ = source.drop(key)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.held(key)?.stamp == stamp(30))
+    }
+
+    @Test func replacementKeepsTombstoneWithSourceVersion() throws {
+        target.store.setVersioned(target.cache)
+        let now = StoreFixture.now
+        _ = target.store.applyTombstone(key.id, key.bytes, version: 7, stamp: stamp(5), keep: Tick(now.value &+ 1000), now: now)
+        source.apply(key, stamp(20))
+        _ = source.drop(key)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.held(key)?.stamp == stamp(5))
+    }
+
     @Test(arguments: [false, true]) func writeDuringReplacementWins(isEvicted: Bool) throws {
         source.apply(key, stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock)) {

@@ -67,6 +67,9 @@ import WireSamples
         #expect(!scenario.expires || simulation.figures.expiredHits > 0)
     }
 
+    /// A replica misses a write, and the value is removed by its tag before the replica has caught up.
+    @Test func replicaDropsTombstoneThatOwnersWatermarkCovers() throws { try expectNoProblem(.init(loading: 86_141)) }
+
     /// Once each: a peer that lost a slot long ago answered for it (28; also 116, 139, 191); a slot that came back was owed for ever (41;
     /// also 25, 125); a copy stayed behind (1528); what was removed on one side of a division came back (24). Thousands of seeds take
     /// minutes in a release build: `peercache-sim --profile long`.
