@@ -82,12 +82,12 @@ extension ByteCache {
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
                         // The command's deadline does not apply, because an owner that times out is assumed to have failed.
-                        let patience = core.peer.requestPatience
+                        let patience = Patience(.nanoseconds(core.peer.callTimeout))
                         let answer = await core.call(owner, .validate, value: batch.encoded, patience: patience, leavesSilent: true) {
                             $0.guardStamp = stamp
                         }
                         switch answer.map(\.status) {
-                        case .success(.overtaken), .success(.notOwner), .failure(.overloaded): return false
+                        case .success(.overtaken), .success(.notOwner), .failure(.overloaded), .failure(.closed): return false
                         case .success, .failure: return true
                         }
                     }

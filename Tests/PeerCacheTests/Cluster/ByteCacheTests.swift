@@ -1,10 +1,32 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheTransport
 @testable import PeerCache
 import Testing
 
 @Suite(.timeLimit(.minutes(2))) struct ByteCacheTests {
     private func key(_ id: Int) -> [UInt8] { Array("key \(id)".utf8) }
+
+    /// The owner may be healthy, and a transaction may have written the key.
+    @Test func snapshotIsInvalidIfTheConnectionClosesDuringValidation() async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
+            _ = peer.cache("c", key: String.self, value: String.self)
+            let closes = Lock(false)
+            let answer: ScriptedPeer.Answer = { request, connection in
+                guard request.kind == .validate, closes.withLock({ $0 }) else { return false }
+                connection.close(.idle)
+                return true
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: answer) { owner, _ in
+                let cache = ByteCache(peer, "c")
+                try await eventually("the owner validates the key") {
+                    await cache.areUnchanged([key(1)], since: cache.now) && owner.count(of: .validate) > 0
+                }
+                closes.withLock { $0 = true }
+                #expect(await !cache.areUnchanged([key(1)], since: cache.now))
+            }
+        }
+    }
 
     @Test func bytesAreWhatTheTypedCacheOfTheNameHas() async throws {
         try await withCluster(of: 3) { peers in
