@@ -100,14 +100,12 @@ extension UntypedCache {
 
     /// Writes of keys that this peer owns. The copies are only sent; then each holder is asked once, and its answer comes when it has them.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
-        var holders: [PeerID] = [], byteCount = 0, left: [Left] = [], unconfirmed: [(key: HashedKey, stamp: Stamp)] = []
-        // This peer may have been cut off without knowing it yet.
-        defer { for (key, stamp) in unconfirmed { peer.journal.note(key, of: self, stamp, at: peer.me) } }
+        var holders: [PeerID] = [], byteCount = 0, left: [Left] = []
         for (place, index) in indices.enumerated() {
             if byteCount > Self.copiedBytes {
                 // Single writes wait for their copies, too.
                 guard await haveCopies(holders), !Task.isCancelled else { return left + indices[place...].map(Left.init) }
-                (holders, byteCount, unconfirmed) = ([], 0, [])
+                (holders, byteCount) = ([], 0)
             }
             let key = pairs[index].key, mark = peer.pendingRemovals.mark
             byteCount += pairs[index].byteCount
@@ -118,12 +116,13 @@ extension UntypedCache {
                 left.append(Left(index))
                 continue
             }
-            if !stored.others.isEmpty { unconfirmed.append((key, stored.stamp)) }
+            // A copy may have been dropped, and this peer may be cut off before the replica has been repaired.
+            if !stored.others.isEmpty { peer.journal.note(key, of: self, stored.stamp, at: peer.me) }
             for holder in stored.others where !holders.contains(holder) { holders.append(holder) }
             peer.pendingRemovals.forget(key, of: self, upTo: mark)
             counters.add(content.isRemoval ? .removes : .sets)
         }
-        if await haveCopies(holders) { unconfirmed = [] }
+        _ = await haveCopies(holders)
         return left
     }
 

@@ -164,13 +164,11 @@ struct KeyOwner: KeyHolder {
         } else {
             let timeout = isRequired ? deadline?.remaining ?? peer.configuration.requestTimeout : .milliseconds(250)
             let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
-            if !isConfirmed {
-                guard !isRequired, let side else { throw unconfirmed }
-                peer.copies.sends(side, key.hash, to: stored.others)
-            }
+            guard isConfirmed || !isRequired else { throw unconfirmed }
             // This peer may have been cut off without knowing it yet, together with the replicas that have confirmed the write.
-            if write.limit == nil, !isConfirmed || count < stored.others.count {
-                peer.journal.note(key, of: cache, stored.stamp, at: peer.me)
+            if !isConfirmed || count < stored.others.count {
+                if let side { peer.copies.sends(side, key.hash, to: stored.others) }
+                if write.limit == nil { peer.journal.note(key, of: cache, stored.stamp, at: peer.me) }
             }
             guard OwnerWrite.mayAcknowledge(storedIn: generation, current: peer.lease.generation, holdsLease: peer.lease.isHeld) else {
                 throw PeerCacheError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
