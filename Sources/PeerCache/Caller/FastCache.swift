@@ -276,7 +276,12 @@ extension FastCache {
     ) async throws -> KeyClient.Attempt<Written> {
         if peer.isCutOff(from: owner) { return notServing() }
         let kind: RequestKind = if written != nil { .removeOlder } else if case .tombstone = content { .remove } else { .set }
-        switch await send(kind, content, of: key, to: owner, deadline, { if let written { $0.stamp = written } }) {
+        let answer = await peer.writeFence.attempt(at: peer.clock) { begun, fence in
+            await cache.send(kind, content, of: key, stamp: written ?? begun, to: owner, patience: deadline.remaining) {
+                $0.guardStamp = fence
+            }
+        }
+        switch answer {
         case .success(let response):
             switch response.status {
             case .superseded:
@@ -351,7 +356,8 @@ extension FastCache {
         let (change, result) = try decide(look.found)
         guard case .write(let content, let kept) = change else { return .done(result) }
         isWritten = true
-        let answer = await send(.change, content, of: key, to: owner, deadline) {
+        let begun = Stamp(clock: peer.clock.reading(), origin: 0)
+        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: deadline.remaining) {
             $0.guardStamp = look.guardStamp
             $0.turn = look.turn
             $0.flags.formUnion(kept.flags)
@@ -387,16 +393,6 @@ extension FastCache {
         cache.dropNear(key, below: stamp)
         // A holder that has not confirmed may be the next owner, and hold something older.
         if options.ackedBy < options.copies { peer.journal.note(key, of: cache, stamp, at: owner) }
-    }
-
-    /// Sends a caller's write to the key's owner.
-    private func send(
-        _ kind: RequestKind, _ content: Content, of key: HashedKey, to owner: PeerID, _ deadline: Deadline,
-        _ complete: (inout WireRequest) -> Void = { _ in }
-    ) async -> Result<PeerResponse, PeerCallError> {
-        // It says when this attempt began: the owner gives no stamp to what nobody waits for any more.
-        let begun = Stamp(clock: peer.clock.reading(), origin: 0)
-        return await cache.send(kind, content, of: key, stamp: begun, to: owner, patience: deadline.remaining, complete)
     }
 }
 

@@ -150,10 +150,13 @@ extension UntypedCache {
                 dropNear(pair.key, below: nil)
                 count += 1
             }
-            let begun = Stamp(clock: peer.clock.reading(), origin: 0), mark = peer.pendingRemovals.mark
-            let answer = await call(owner, .setMany, value: bytes, patience: peer.requestPatience) {
-                ($0.stamp, $0.ttlMilliseconds, $0.jitter) = (begun, ttl.map { UInt64($0.millisecondsRoundedUp) }, jitter)
-                if isRemoval { $0.flags = .tombstone }
+            let mark = peer.pendingRemovals.mark
+            let answer = await peer.writeFence.attempt(at: peer.clock) { begun, fence in
+                await call(owner, .setMany, value: bytes, patience: peer.requestPatience) {
+                    ($0.stamp, $0.guardStamp) = (begun, fence)
+                    ($0.ttlMilliseconds, $0.jitter) = (ttl.map { UInt64($0.millisecondsRoundedUp) }, jitter)
+                    if isRemoval { $0.flags = .tombstone }
+                }
             }
             guard case .success(let response) = answer, response.status == .ok, response.value.readableBytes == count else {
                 var unwritten = rest.map(Left.init)

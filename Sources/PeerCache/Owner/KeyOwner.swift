@@ -120,6 +120,8 @@ struct KeyOwner: KeyHolder {
         /// Milliseconds since 1970, until which the caller waits; nil: it is of this process. A later stamp would stand above what others have written
         /// since: a peer that stood still finds such requests in its sockets when it goes on, and its successor has confirmed newer writes.
         var limit: UInt64?
+        /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
+        var begun = Stamp.zero
         /// What a change was decided on.
         var look: Look?
         /// Only what is older than this is replaced, by the removal of that.
@@ -199,7 +201,8 @@ struct KeyOwner: KeyHolder {
     func store(_ write: Write, to key: HashedKey) -> Stored {
         defer { if let look = write.look { cache.updateQueue.end(key.bytes, look.turn) } }
         // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.
-        let seen = cache.updateQueue.isLocked(key.bytes, by: write.look?.turn) ? nil : write.look?.guardStamp
+        let turn = write.look?.turn, isLocked = cache.updateQueue.isLocked(key.bytes, by: turn)
+        let seen = isLocked ? nil : write.look?.guardStamp
         var isBlocked = false
         var decision =
             write.written.map { OwnerWrite(removingOlderThan: $0) }
@@ -210,7 +213,10 @@ struct KeyOwner: KeyHolder {
             write.content.withView { content in
                 cache.write(content, to: view) {
                     // This runs under the store's lock, so either it sees a transaction's lock, or the transaction reads this write.
-                    isBlocked = cache.updateQueue.blocksWrite(of: key.bytes, turn: write.look?.turn)
+                    // The write's own lock is checked again, because it may have expired meanwhile.
+                    let queue = cache.updateQueue
+                    let isLockedOut = isLocked ? !queue.isLocked(key.bytes, by: turn) : queue.blocksWrite(of: key.bytes, turn: turn)
+                    isBlocked = isLockedOut || peer.writeFence.rejects(begun: write.begun)
                     if isBlocked { return nil }
                     let stamp = decision.stamp(
                         above: $0, mint: { peer.mint(above: $0, until: write.limit) }, isServing: { peer.isServing(key.hash) })

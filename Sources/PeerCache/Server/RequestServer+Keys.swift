@@ -11,7 +11,9 @@ extension RequestServer {
         case .get: get(request)
         case .getMany: getMany(request)
         case .setMany: setMany(request)
-        case .set, .remove: write(KeyOwner.Write(content: Content(request.wire)), request)
+        case .set, .remove:
+            peer.writeFence.raise(to: request.wire.guardStamp, peer.clock)
+            write(KeyOwner.Write(content: Content(request.wire), begun: request.wire.stamp), request)
         case .look: look(request)
         case .change: change(request)
         case .removeOlder:
@@ -164,6 +166,7 @@ extension RequestServer {
     private func setMany(_ request: CacheRequest) {
         let cache = request.cache, ttl = request.wire.ttlMilliseconds.map(Duration.init(milliseconds:))
         guard cache.options.ackedBy == 1, cache.tier == nil else { return request.reply.refuse(.unsupported) }
+        peer.writeFence.raise(to: request.wire.guardStamp, peer.clock)
         // Its caller notes all under the first stamp: no round of copies ends between the first and the last.
         let side = peer.copies.began()
         defer { peer.copies.ended(side) }
@@ -176,7 +179,8 @@ extension RequestServer {
             let isRemoval = request.wire.flags.contains(.tombstone), key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
             let life = ttl.map { request.wire.jitter.shorten($0, hash: key.hash, clock: request.wire.stamp.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: life, isFill: false)
-            let stored = cache.owner.writeNow(KeyOwner.Write(content: content, limit: request.wire.limitMilliseconds), to: key)
+            let write = KeyOwner.Write(content: content, limit: request.wire.limitMilliseconds, begun: request.wire.stamp)
+            let stored = cache.owner.writeNow(write, to: key)
             if first == .zero { first = stored.stamp }
             left.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)
         }

@@ -66,9 +66,6 @@ final class RequestServer: PeerRequestHandler {
     func handle(_ request: WireRequest, on connection: PeerConnection) {
         let reply = Reply(id: request.id, connection: connection)
         switch request.kind {
-        case .set where !connection.takesCalls, .remove where !connection.takesCalls, .setMany where !connection.takesCalls:
-            // The connection has been replaced. The caller may already have repeated the write on the new one, and written the key again.
-            reply.refuse(.notOwner, digest: peer.table.routing.digest)
         case .get: handleKeys(request, reply, isForOwner: !request.flags.contains(.fallback))
         case .getMany, .setMany, .set, .remove, .removeOlder, .look, .change, .keys: handleKeys(request, reply, isForOwner: true)
         case .apply, .inspect, .fill, .outdate: handleKeys(request, reply, isForOwner: false)

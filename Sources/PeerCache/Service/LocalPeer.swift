@@ -11,6 +11,7 @@ final class LocalPeer: Sendable {
     let near: NearStore
     let coherence: NearCoherence
     let copies = CopyTracker()
+    let writeFence = WriteFence()
     let recentReads = RecentReads()
     let journal: WriteJournal
     let pendingRemovals: PendingRemovals

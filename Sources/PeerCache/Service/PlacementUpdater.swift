@@ -81,6 +81,7 @@ final class PlacementUpdater: Sendable {
         core.near.startOver()
         for value in core.everywhere.withLock({ $0.all }) { value.startOver() }
         core.copies.startOver()
+        core.writeFence.startOver()
         core.journal.startOver()
         core.pendingRemovals.startOver()
         core.coherence.changedEverything()

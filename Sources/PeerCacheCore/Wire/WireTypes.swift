@@ -222,7 +222,8 @@ package struct WireRequest {
     package var ttlMilliseconds: UInt64?
     /// Of `set`, `remove` and `change`: the caller's clock when it asked.
     package var stamp = Stamp.zero
-    /// Of `change` and `outdate`.
+    /// For `change`, `outdate` and `validate`, the stamp to compare with. For `set`, `remove` and `setMany`, the time at which the caller's
+    /// last unanswered write began.
     package var guardStamp = Stamp.zero
     package var flags = RequestFlags.none
     /// Bytes of the value that follows in chunks; 0: the value is here.

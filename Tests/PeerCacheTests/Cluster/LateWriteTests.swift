@@ -53,30 +53,45 @@ import Testing
         }
     }
 
-    /// The caller may have closed its end, repeated the write on the new connection, and then removed the key.
-    @Test func writeOnAReplacedConnectionIsRefused() async throws {
-        try await runAlone(testConfiguration()) { peer in
-            let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
-            try await ScriptedPeer.join(peer, weight: 0) { caller, outgoing in
-                try await eventually("the peer serves the key") { peer.core.isServing(cache.core.hash(1.keyBytes)) }
-                let incoming = try #require(peer.core.directory.connection(to: caller.id))
-                // An unanswered call keeps the replaced connection open.
-                async let unanswered = peer.core.request(.status, to: caller.id, Patience(.seconds(60)))
-                try await eventually("the call has arrived") { caller.count(of: .status) == 1 }
-                incoming.close(.duplicate)
-
-                let content = try value("late")
-                let answer = await outgoing.call(deadlineNanoseconds: .max) { id, frames in
-                    cache.core.withRequest(.set, about: 1.keyBytes, bringing: content) { request in
-                        request.id = id
-                        frames.append(request)
-                    }
-                }
-                #expect(answer.map(\.status) == .success(.notOwner))
-                #expect(cache.peek(1) == nil)
-                incoming.close(.leaving)
-                _ = await unanswered
+    /// The first attempt of a `set` is stuck on a connection. The caller repeats it on another one, and then removes the key.
+    @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
+        try await withOwner(ackedBy: acks) { owner, cache, key in
+            let core = cache.core, first = Stamp(clock: core.peer.clock.mint(above: 0), origin: 0), content = try value("v")
+            func send(_ kind: RequestKind, _ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
+                try await core.send(kind, content, of: core.key(key.keyBytes), stamp: begun, to: owner.core.me, patience: .seconds(20)) {
+                    // Without a deadline, only the fence can reject the attempt.
+                    ($0.guardStamp, $0.deadlineMilliseconds) = (fence, 0)
+                }.get().status
             }
+            let later = Stamp(clock: core.peer.clock.mint(above: 0), origin: 0)
+            #expect(try await send(.set, content, begun: later, fence: first) == .ok)
+            try await cache.remove(key)
+            #expect(try await send(.set, content, begun: first, fence: .zero) == .notOwner)
+            #expect(try await cache.get(key) == nil)
+
+            // A fence in the future would block the writes of all peers.
+            #expect(try await send(.set, content, begun: later, fence: Stamp(clock: .max, origin: 0)) == .ok)
+        }
+    }
+
+    @Test(arguments: [false, true]) func writesCarryTheStartOfTheLastUnansweredAttempt(isBatch: Bool) async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+            let requests = Lock<[(begun: Stamp, fence: Stamp)]>([])
+            let ignoreFirst: ScriptedPeer.Answer = { request, _ in
+                guard [.set, .setMany, .remove].contains(request.kind) else { return false }
+                return requests.withLock { requests in
+                    requests.append((request.stamp, request.guardStamp))
+                    return requests.count == 1
+                }
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreFirst) { _, _ in
+                let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+                if isBatch { try? await cache.setMany([1: "v", 2: "v"]) } else { try? await cache.set(1, "v") }
+                try await eventually("a later write is answered") { (try? await cache.remove(1)) != nil }
+            }
+            let first = try #require(requests.withLock { $0.first }), later = requests.withLock { $0.dropFirst() }
+            #expect(first.fence == .zero)
+            #expect(!later.isEmpty && later.allSatisfy { $0.fence >= first.begun })
         }
     }
 
