@@ -148,7 +148,7 @@ extension LocalPeer {
         }
         // Whatever still arrives for this key is older, unless the other has not answered: then the value itself may come in another way.
         let floor = if case .unknown = fetched { stamp.predecessor } else { stamp }
-        store.raiseFloor(of: BucketIndex(hash: hash), to: floor) { $0 == key.cache ? floor : .zero }
+        store.raiseFloor(for: cache.id(hash), to: floor)
         key.bytes.withUnsafeBytes { bytes in
             guard store.wants(cache.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
             _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)

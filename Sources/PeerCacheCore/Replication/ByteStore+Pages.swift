@@ -40,11 +40,12 @@ package struct PageContext {
         return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
     }
 
-    /// The entries of a bucket that concern this peer, with their keys here.
+    /// Returns the entries of a bucket that concern this peer. They are sorted by stamp, because an entry that expires or is evicted on
+    /// arrival raises the watermark, which would reject the older ones.
     func entries(
         _ bucket: PageReader.Bucket, _ caches: [CacheIndex?], _ slot: Slot, refused: inout Int
     ) -> [(entry: WireEntry, id: KeyID)] {
-        bucket.entries.compactMap { entry in
+        bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
             guard let cache = caches[entry.cache], holds(cache, slot) else { return nil }
             let id = KeyID(hash: hash(cache, entry.key), cache: cache)
             guard id.bucket == bucket.index, accepts(entry.stamp) else {

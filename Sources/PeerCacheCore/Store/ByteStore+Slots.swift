@@ -58,6 +58,11 @@ extension ByteStore {
         }
     }
 
+    /// Raises the watermarks as if an entry of the key with this stamp had been dropped.
+    package func raiseFloor(for id: KeyID, to stamp: Stamp) {
+        shard(of: id).pointee.lock.withLock { $0.raiseFloor(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
+    }
+
     /// The highest stamp that was dropped from the bucket, or that its floor was raised to; ``Stamp/zero`` when the slot is absent. O(1).
     package func floor(of bucket: BucketIndex) -> Stamp {
         shard(ofSlot: bucket.slot)?.pointee.lock.withLock { $0.slots.floor(bucket) } ?? .zero

@@ -109,7 +109,7 @@ extension Shard {
     /// A write that cannot be stored counts as stored and dropped at once: else the old value would be a stale hit.
     private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32) -> WriteStep {
         if found != 0 { drop(found, .discarded) }
-        raiseFloor(request.id.bucket, to: stamp, of: request.id.cache.value)
+        raiseFloor(hash: request.hash, to: stamp, of: request.id.cache.value)
         publishAge()
         return .done(.forgotten, stamp)
     }

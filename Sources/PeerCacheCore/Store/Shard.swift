@@ -82,14 +82,16 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     /// The guard of a key with nothing held.
     func floor(_ id: KeyID) -> Stamp {
         let cache = id.cache.value, ofBucket = slots.floor(id.bucket)
-        return max(entering.floor(id.bucket, cache) ?? min(ofBucket, watermarks[cache] ?? ofBucket), shared.caches.pointee.floor(cache))
+        return max(entering.floor(id) ?? min(ofBucket, watermarks[cache] ?? ofBucket), shared.caches.pointee.floor(cache))
     }
 
-    /// Something was dropped of a cache.
-    mutating func raiseFloor(_ bucket: BucketIndex, to stamp: Stamp, of cache: UInt16) {
-        slots.raiseFloor(bucket, to: stamp)
+    /// Records that an entry was dropped.
+    ///
+    /// - Parameter hash: The upper half of the key's hash.
+    mutating func raiseFloor(hash: UInt32, to stamp: Stamp, of cache: UInt16) {
+        slots.raiseFloor(BucketIndex(hash: UInt64(hash) << 32), to: stamp)
         watermarks.raise(cache, to: stamp)
-        entering.raise(bucket) { $0 == cache ? stamp : .zero }
+        entering.raise(hash: hash, of: cache, to: stamp)
     }
 
     // MARK: The one way out
@@ -103,7 +105,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         let entry = entries[handle]
         // As ``guardStamp(_:_:)`` says.
         let floor = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
-        raiseFloor(entry.bucket, to: floor, of: entry.cache)
+        raiseFloor(hash: entry.hash, to: floor, of: entry.cache)
         if let fate = fate(of: entry, reason) { order.fates.insert(entry.hash, fate, now: now) }
         switch reason {
         case .evicted:
