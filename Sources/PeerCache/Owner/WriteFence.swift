@@ -2,7 +2,7 @@ internal import PeerCacheCore
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// Keeps an unanswered attempt of a write from taking effect after its caller's later writes (`Protocol.md, "At the owner"`).
+/// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "At the owner"`).
 ///
 /// An attempt can be stuck on a replaced connection while the caller repeats it on a new one and then removes the key. So every write
 /// carries the time at which its caller's last unanswered attempt began, and the owner then refuses all writes that began no later. The
@@ -20,15 +20,18 @@ final class WriteFence: Sendable {
 
     // MARK: At the caller
 
-    /// Sends one attempt of a write, and remembers it if it may still arrive.
+    /// Sends one attempt of a write, and remembers it if it is going to be repeated although it may still arrive.
     ///
     /// - Parameter send: Receives the request's `stamp` and `guardStamp`.
     func attempt(
         at clock: ClusterClock, _ send: (_ begun: Stamp, _ fence: Stamp) async -> Result<PeerResponse, PeerCallError>
     ) async -> Result<PeerResponse, PeerCallError> {
-        let begun = clock.reading()
+        let begun = clock.mint(above: 0)
         let answer = await send(Stamp(clock: begun, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
-        if case .failure(let failure) = answer, failure == .closed || failure == .timedOut { lastUnanswered.max(begun, ordering: .relaxed) }
+        // The clock may have moved backwards meanwhile.
+        if case .failure(let failure) = answer, failure == .closed || failure == .timedOut, begun <= clock.reading() {
+            lastUnanswered.max(begun, ordering: .relaxed)
+        }
         return answer
     }
 
