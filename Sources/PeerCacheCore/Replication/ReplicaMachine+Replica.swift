@@ -134,12 +134,20 @@ extension ReplicaMachine {
         return all
     }
 
+    /// A peer that may have been succeeded holds its notices back until it has caught up. The replica could be that successor, and marking
+    /// its copy stale would make this peer's older copy the base of the takeover.
     mutating func sendMissedNotices(_ effects: inout [Effect]) {
         guard !missed.isEmpty, nextMissedNotice.map({ $0 <= now }) ?? true else { return }
         nextMissedNotice = now + configuration.retryAfter
-        for (peer, slots) in zip(missed.keys, missed.values) {
-            ask(.missed(slots, placement: placement.digest), of: peer, as: .missed(peer, slots), &effects)
-        }
+        let all = missed
         missed = SortedMap()
+        for (peer, slots) in zip(all.keys, all.values) {
+            var due = SlotSet()
+            let hasReported = !newMembers.contains(peer)
+            for slot in slots.slots {
+                if hasReported, states[slot].phase != .takingOver { due.insert(slot) } else { missed.insert(slot, for: peer) }
+            }
+            if !due.isEmpty { ask(.missed(due, placement: placement.digest), of: peer, as: .missed(peer, due), &effects) }
+        }
     }
 }

@@ -115,6 +115,29 @@ import Testing
         #expect(cluster.pages.contains { $0.to == 0 && $0.modes[slot]?.isReplacement == true })
     }
 
+    /// The successor has not missed anything that it acknowledged, so its copy must remain the base.
+    @Test(arguments: [false, true]) func returningOwnerDoesNotMarkItsSuccessorStale(hasLapsed: Bool) throws {
+        var cluster = try settled(2, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first)
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.run()
+        cluster.unresponsive = []
+        if hasLapsed {
+            cluster.handle(.authority(.lapsed), at: 0)
+        } else {
+            // The owner has declared the other peer dead too, and serves until that one has reported.
+            try cluster.place([0])
+        }
+        try cluster.place([0, 1])
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.run { if case .missed = $0.question { true } else { false } }
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run(seconds: 5)
+        #expect(cluster.pages.first { $0.to == 0 && $0.modes[slot] != nil }?.modes[slot]?.isReplacement == true)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
+    }
+
     @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
         var cluster = try settled(2, copies: [2])
         let (ofPaused, ofOther) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
