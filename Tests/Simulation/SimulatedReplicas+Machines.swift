@@ -146,7 +146,7 @@ extension SimulatedReplicas {
         for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
             if let (stamp, row) = held(other, key) { apply(index, key, stamp, row) }
         }
-        for floor in page.floors { peers[index].store.raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered) }
+        for floor in page.floors { peers[index].store.raiseFloor(floor) }
     }
 
     // MARK: What is traced

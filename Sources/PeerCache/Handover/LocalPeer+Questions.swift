@@ -99,7 +99,7 @@ extension LocalPeer {
         for deferred in result.deferred {
             if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
         }
-        for floor in result.floors { store.raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered) }
+        for floor in result.floors { store.raiseFloor(floor) }
         return (result, isComplete)
     }
 

@@ -68,9 +68,11 @@ package struct PageResult {
     }
 
     package struct Floor {
-        package var bucket: BucketIndex
-        package var stamp: Stamp
-        package var gathered: (CacheIndex) -> Stamp
+        var bucket: BucketIndex
+        var stamp: Stamp
+        var gathered: (CacheIndex) -> Stamp
+        /// The local tombstones that the watermark replaces.
+        var tombstones: [LocalEntry] = []
     }
 
     /// Slots of the request that are finished, and where the next one goes on.
@@ -79,7 +81,7 @@ package struct PageResult {
     package var bytes = 0
     /// Too long for a page, newer than what is held: to be asked for one by one.
     package var deferred: [Deferred] = []
-    /// To be raised when those have come, with ``ByteStore/raiseFloor(of:to:gathered:)``.
+    /// To be raised when those have come, with ``ByteStore/raiseFloor(_:)``.
     package var floors: [Floor] = []
     /// Refused: stamps from the future, keys of other slots.
     package var refused = 0

@@ -23,20 +23,22 @@ extension ByteStore {
             guard let slot = Slot(index: bucket.index.slot), let mode = modes[slot] else { return }
             guard context.accepts(bucket) else { return result.refused += 1 }
             let entries = context.entries(bucket, known, slot, refused: &result.refused)
-            guard mode.isReplacement else { return merge(entries, mode, isReloadable, context, &result) }
-
             let floors = context.floors(bucket, known)
             let floor = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
                 shared > .zero && context.isConcerned(cache, slot) ? floors[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
             }
-            discardReplacedEntries(of: bucket.index, by: entries, floor: floor, mode, isReloadable, context)
-            let deferredBefore = result.deferred.count
-            for (entry, id) in entries { takeIn(entry, id, context, &result) }
-            if result.deferred.count > deferredBefore {
-                result.floors.append(PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: floor))
-            } else {
-                raiseFloor(of: bucket.index, to: bucket.floor, gathered: floor)
+            guard mode.isReplacement else {
+                merge(entries, mode, isReloadable, context, &result)
+                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, floor: floor, context) }
+                return
             }
+
+            let needed = mode.isDiverged ? entries.filter { !mayHaveInvalidated($0.entry, $0.id) } : entries
+            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, floor: floor, mode, isReloadable, context)
+            let deferredBefore = result.deferred.count
+            for (entry, id) in needed { takeIn(entry, id, context, &result) }
+            let last = PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: floor, tombstones: tombstones)
+            if result.deferred.count > deferredBefore { result.floors.append(last) } else { raiseFloor(last) }
         }
 
         // A page leaves out the buckets that are empty at the source.
@@ -65,44 +67,99 @@ extension ByteStore {
         }
     }
 
-    /// Discards the local entries of a bucket that a replacement does not keep.
+    // MARK: Invalidations in versioned caches
+
+    // Such an invalidation has no version, so it stores no tombstone and only raises the watermark. When groups merge, an entry of a
+    // versioned cache therefore goes if the diverged group lacks it and has a later watermark. The data source still has the value.
+
+    /// Drops the local entries that the diverged source may have invalidated.
+    private func dropInvalidated(
+        in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ context: PageContext
+    ) {
+        let theirs = Set(
+            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { HeldKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
+        for local in localEntries(of: bucket, context) where isVersioned(local.id.cache) && !local.isRemoval && !theirs.contains(local.key)
+        {
+            local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: floor(local.id.cache)) }
+        }
+    }
+
+    /// Whether this peer's diverged group may have invalidated an entry of the established source.
+    private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
+        guard isVersioned(id.cache), entry.kind != .tombstone, held(id, entry.key.bytes) == nil else { return false }
+        return shard(of: id).pointee.lock.withLock { entry.stamp < $0.settledFloor(id) }
+    }
+
+    private func isVersioned(_ cache: CacheIndex) -> Bool { shared.caches.pointee.isVersioned(cache.value) }
+
+    // MARK: Replacements
+
+    private func localEntries(of bucket: BucketIndex, _ context: PageContext) -> [LocalEntry] {
+        var local: [LocalEntry] = []
+        _ = readBucket(bucket, now: context.now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
+            let key = HeldKey(cache: id.cache, bytes: Array(key))
+            local.append(LocalEntry(id: id, key: key, stamp: info.stamp, isRemoval: info.isTombstone && !info.isAbsence))
+        }
+        return local
+    }
+
+    /// Discards the local values of a bucket that a replacement does not keep.
+    ///
+    /// - Returns: The tombstones to discard once the source's watermark applies. They would admit the writes between the two stamps.
+    @discardableResult
     private func discardReplacedEntries(
         of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ mode: PageMode,
         _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext
-    ) {
-        guard let slot = Slot(index: bucket.slot) else { return }
-        var local: [(id: KeyID, key: HeldKey, stamp: Stamp, isRemoval: Bool)] = []
-        _ = readBucket(bucket, now: context.now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
-            local.append((id, HeldKey(cache: id.cache, bytes: Array(key)), info.stamp, info.isTombstone && !info.isAbsence))
-        }
-        if local.isEmpty { return }
+    ) -> [LocalEntry] {
+        let local = localEntries(of: bucket, context)
+        guard let slot = Slot(index: bucket.slot), !local.isEmpty else { return [] }
         var theirs: [HeldKey: Stamp] = [:]  // Used only for lookups.
         for (entry, id) in entries { theirs[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
 
-        for (id, key, stamp, isRemoval) in local where context.isConcerned(id.cache, slot) && theirs[key] != stamp {
+        var tombstones: [LocalEntry] = []
+        for entry in local where context.isConcerned(entry.id.cache, slot) && theirs[entry.key] != entry.stamp {
+            let cache = entry.id.cache, isListed = theirs[entry.key] != nil
             // If the source lacks the key, its watermark tells whether it may have dropped a newer version.
-            let isPossiblyCurrent = theirs[key] != nil || stamp > floor(id.cache)
+            let isPossiblyCurrent = isListed || entry.stamp > floor(cache)
+            // Other tombstones stay, so that another group's removals carry over. A watermark cannot replace a source version.
+            if entry.isRemoval {
+                if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
+                continue
+            }
             let isKept =
                 switch mode {
-                // The removals of another group have to carry over. A tombstone below the watermark goes, because it would admit the
-                // writes between the two. A watermark cannot stand in for a version of the data source, though.
-                case _ where isRemoval: isPossiblyCurrent || shared.caches.pointee.isVersioned(id.cache.value)
-                case .replace(let since): stamp.clock >= since && isPossiblyCurrent
-                case .replaceDiverged(let since):
-                    stamp.clock >= since && isPossiblyCurrent && (theirs[key] == nil || isReloadable(id.cache))
+                case .replace(let since): entry.stamp.clock >= since && isPossiblyCurrent
+                case .replaceDiverged(let since): entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache))
                 case .merge, .mergeDiverged, .mergeRemovals: true
                 }
-            if !isKept { key.bytes.withUnsafeBytes { discard(id, $0, stamped: stamp) } }
+            if !isKept { discard(entry) }
         }
+        return tombstones
+    }
+
+    /// Applies the source's watermark to a bucket whose entries have all arrived.
+    package func raiseFloor(_ floor: PageResult.Floor) {
+        raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered)
+        floor.tombstones.forEach(discard)
     }
 
     /// Removes an entry without raising the watermark, which would reject the older entry that replaces it.
-    private func discard(_ id: KeyID, _ key: UnsafeRawBufferPointer, stamped stamp: Stamp) {
-        shard(of: id).pointee.lock.withLock { shard in
-            let handle = shard.find(id, key)
-            guard handle != 0, shard.entries[handle].stamp == stamp else { return }
-            shard.remove(handle, isInWheel: shard.entries[handle].state.expires)
-            shard.publishAge()
+    private func discard(_ entry: LocalEntry) {
+        entry.key.bytes.withUnsafeBytes { key in
+            shard(of: entry.id).pointee.lock.withLock { shard in
+                let handle = shard.find(entry.id, key)
+                guard handle != 0, shard.entries[handle].stamp == entry.stamp else { return }
+                shard.remove(handle, isInWheel: shard.entries[handle].state.expires)
+                shard.publishAge()
+            }
         }
     }
+}
+
+/// An entry of this peer's store, as it was when a page arrived.
+struct LocalEntry {
+    let id: KeyID
+    let key: HeldKey
+    let stamp: Stamp
+    let isRemoval: Bool
 }

@@ -80,9 +80,12 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     }
 
     /// The guard of a key with nothing held.
-    func floor(_ id: KeyID) -> Stamp {
-        let cache = id.cache.value, ofBucket = slots.floor(id.bucket)
-        return max(entering.floor(id) ?? min(ofBucket, watermarks[cache] ?? ofBucket), shared.caches.pointee.floor(cache))
+    func floor(_ id: KeyID) -> Stamp { max(entering.floor(id) ?? settledFloor(id), shared.caches.pointee.floor(id.cache.value)) }
+
+    /// The eviction watermark that applies to a key unless its slot is being transferred.
+    func settledFloor(_ id: KeyID) -> Stamp {
+        let ofBucket = slots.floor(id.bucket)
+        return min(ofBucket, watermarks[id.cache.value] ?? ofBucket)
     }
 
     /// Records that an entry was dropped.

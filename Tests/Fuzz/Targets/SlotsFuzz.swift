@@ -201,7 +201,7 @@ struct SlotsFuzz {
             let modes = Dictionary(asked.slots.map { ($0, mode) }) { first, _ in first }
             return try? mine.store.apply(page: page, asked: asked, modes: modes, isReloadable: { _ in false }, context)
         }
-        for floor in result?.floors ?? [] { mine.store.raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered) }
+        for floor in result?.floors ?? [] { mine.store.raiseFloor(floor) }
         return result
     }
 

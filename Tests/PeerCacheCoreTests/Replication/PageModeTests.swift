@@ -13,17 +13,30 @@ import Testing
 
     private func stamp(_ milliseconds: Int) -> Stamp { StoreFixture.stamp(milliseconds) }
 
-    private func transfer(_ mode: PageMode, isReloadable: Bool = false, meanwhile: () -> Void = {}) throws {
+    /// Returns a key in the bucket of `key`. Pages list keys with higher numbers later.
+    private func neighbour(_ number: UInt8) -> TestKey {
+        TestKey("\(number)", hash: (key.id.hash >> 47) << 47 | UInt64(number) << 32, cache: key.id.cache)
+    }
+
+    /// - Parameters:
+    ///   - now: The target's time.
+    ///   - fetch: Runs when the driver would fetch the deferred values.
+    private func transfer(
+        _ mode: PageMode, isReloadable: Bool = false, now: Tick = StoreFixture.now, meanwhile: () -> Void = {}, fetch: () -> Void = {}
+    ) throws {
         let request = PullRequest(slots: [source.slot], bucket: 0), caches = [(index: target.cache, copies: 2)]
         if mode.isReplacement { target.store.apply(.beginReplacement, to: target.slot, caches: caches) }
         let page = try #require(source.store.page(request, now: StoreFixture.now) { _ in [0] })
         meanwhile()
         let context = PageContext(
-            cache: { [cache = target.cache] _ in cache }, holds: { _, _ in true }, hash: { [hash = key.id.hash] _, _ in hash },
-            accepts: { _ in true }, now: StoreFixture.now)
-        _ = try page.withUnsafeBytes {
+            cache: { [cache = target.cache] _ in cache }, holds: { _, _ in true },
+            hash: { _, bytes in (UInt8(String(decoding: bytes, as: UTF8.self)).map(neighbour) ?? key).id.hash }, accepts: { _ in true },
+            now: now)
+        let result = try page.withUnsafeBytes {
             try target.store.apply(page: $0, asked: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
+        fetch()
+        for floor in result.floors { target.store.raiseFloor(floor) }
         target.store.apply(.endReplacement, to: target.slot, caches: caches)
     }
 
@@ -32,6 +45,42 @@ import Testing
         target.store.raiseFloor(of: key.id.bucket, to: stamp(50))
         try transfer(.replace(keepingSince: stamp(100).clock))
         #expect(target.held(key)?.stamp == stamp(5))
+    }
+
+    @Test(arguments: [1, 100] as [UInt8]) func entriesThatExpireInTransitRejectNoOthers(count: UInt8) throws {
+        for number in 0..<count { source.apply(neighbour(number), stamp(20), ttl: .seconds(1)) }
+        source.apply(neighbour(count), stamp(5))
+        try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: 100))
+        #expect(target.held(neighbour(0)) == nil && target.held(neighbour(count))?.stamp == stamp(5))
+    }
+
+    @Test func entryThatIsDroppedDuringReplacementRejectsNoOthers() throws {
+        source.apply(neighbour(1), stamp(5))
+        try transfer(.replace(keepingSince: stamp(100).clock)) {
+            target.apply(neighbour(2), stamp(101))
+            _ = target.drop(neighbour(2))
+        }
+        #expect(target.held(neighbour(1))?.stamp == stamp(5))
+    }
+
+    @Test func manyDropsDuringReplacementStillRejectTheirOlderEntries() throws {
+        let keys = (0..<100).map(neighbour)
+        for key in keys { source.apply(key, stamp(5)) }
+        try transfer(.replace(keepingSince: stamp(100).clock)) {
+            for (index, key) in keys.enumerated() {
+                target.apply(key, stamp(101 + index))
+                _ = target.drop(key)
+            }
+        }
+        #expect(keys.allSatisfy { target.held($0) == nil })
+    }
+
+    @Test func tombstoneStaysWhileDeferredValuesAreFetched() throws {
+        target.applyTombstone(key, stamp(5))
+        source.apply(neighbour(1), stamp(2), bytes: 20_000)
+        source.store.raiseFloor(of: key.id.bucket, to: stamp(20))
+        try transfer(.replace(keepingSince: stamp(100).clock), fetch: { target.apply(key, stamp(3)) })
+        #expect(target.held(key) == nil)
     }
 
     @Test func removalFromBeforeTheOtherGroupsOriginCarriesOver() throws {

@@ -140,6 +140,33 @@ import Testing
         }
     }
 
+    /// Such an invalidation stores no tombstone.
+    @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
+        final class Addresses: PeerDiscovery {
+            let known = Lock<[String]>([])
+            func peers() async throws -> [String] { known.withLock(\.self) }
+        }
+        func versioned(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
+        }
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map(versioned), addresses = Addresses()
+            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
+            for key in 0..<80 { try await caches[0].set(key, "old") }
+            try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
+                try await waitUntilSettled([newcomer])
+                for key in 0..<40 { await versioned(newcomer).invalidate(key) }
+                try await eventually("the invalidations are confirmed") { newcomer.core.pendingRemovals.isIdle }
+
+                addresses.known.withLock { $0 = peers.compactMap(\.address) }
+                try await waitUntilSettled(peers + [newcomer])
+                try await eventually("the invalidated values are gone") { try await caches[0].getMany(Array(0..<40)).isEmpty }
+                // A key that shares its watermark with an invalidated one goes too.
+                #expect(try await caches[0].getMany(Array(40..<80)).count > 35)
+            }
+        }
+    }
+
     @Test func partitionedPeerIsNotAuthoritative() async throws {
         let version = Lock(1)
         @Sendable func loading(_ peer: CachePeer) -> Cache<Int, Int> {
