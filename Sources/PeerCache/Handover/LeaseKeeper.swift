@@ -116,7 +116,9 @@ final class LeaseKeeper: Sendable {
         logIsolation(to: core.logger)
         let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
-            core.directory.connection(to: voter)?.call(nowNanoseconds: sentAt, deadlineNanoseconds: deadline) { [weak core] answer in
+            guard let connection = core.directory.connection(to: voter) else { continue }
+            // Reads that wait for a stalled data source can fill the request table. The deadline bounds the number of renewals.
+            connection.call(nowNanoseconds: sentAt, deadlineNanoseconds: deadline, ignoresRequestLimit: true) { [weak core] answer in
                 // A peer of a5176cb does not know this request, but its answer still shows that it is reachable.
                 guard let core, case .success(let response) = answer, response.status == .ok || response.status == .unsupported else {
                     return

@@ -290,6 +290,10 @@ extension RequestServer {
             let answer: @Sendable () -> Void = {
                 defer { reply.connection.giveBack(room: byteCount) }
                 guard let found = cache.heldLarge(key, byteCount: byteCount, orExpired: orExpired), isGood() else {
+                    // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
+                    if vanished == .noLoader, !peer.isServing(key.hash) {
+                        return reply.refuse(.notOwner, digest: peer.table.routing.digest)
+                    }
                     return reply.send(vanished, stamp: cache.guardStamp(key))
                 }
                 let near = keepsNear ? cache.share(key, found.stamp, with: reply.connection.peer) : 0

@@ -156,12 +156,16 @@ package final class PeerConnection: Sendable {
 
     /// As the other `call`, without a task: `completion` gets the answer once, on the connection's
     /// event loop, or on the calling thread when nothing was sent.
+    ///
+    /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must bound
+    ///   the number of such requests.
     package func call(
-        nowNanoseconds: Int64, deadlineNanoseconds: Int64, leavesSilent: Bool = false, completion: @escaping @Sendable (Answer) -> Void,
-        _ encode: (UInt64, inout OutboundFrames) -> Void
+        nowNanoseconds: Int64, deadlineNanoseconds: Int64, leavesSilent: Bool = false, ignoresRequestLimit: Bool = false,
+        completion: @escaping @Sendable (Answer) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
         let (refusal, schedules) = register(
-            .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, leavesSilent: leavesSilent, encode)
+            .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, leavesSilent: leavesSilent,
+            ignoresRequestLimit: ignoresRequestLimit, encode)
         if schedules { scheduleFlush() }
         if let refusal { completion(.failure(refusal)) }
     }
@@ -169,7 +173,7 @@ package final class PeerConnection: Sendable {
     /// Enters a call and what it sends.
     private func register(
         _ call: PendingCall, _ nowNanoseconds: Int64, _ deadlineNanoseconds: Int64, _ large: ByteBuffer?, mustSend: Bool = false,
-        leavesSilent: Bool = false, silenceLimit: SilenceLimit? = nil,
+        leavesSilent: Bool = false, silenceLimit: SilenceLimit? = nil, ignoresRequestLimit: Bool = false,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) -> (refusal: PeerCallError?, schedulesFlush: Bool) {
         state.withLock { state in
@@ -180,7 +184,8 @@ package final class PeerConnection: Sendable {
             let sent = leavesSilent ? .min : nowNanoseconds
             guard hasRoom(state),
                 let id = state.table.insert(
-                    call, sentNanoseconds: sent, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit)
+                    call, sentNanoseconds: sent, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
+                    ignoresLimit: ignoresRequestLimit)
             else { return (.overloaded, false) }
             encode(id, &state.frames)
             if let large { enqueue(large, id: id, isResponse: false, mustSend: mustSend, &state) }

@@ -24,10 +24,12 @@ package struct RequestTable<Waiter> {
     package init(countMax: Int) { self.countMax = countMax }
 
     /// Puts a waiter in under a new id; nil when `countMax` requests are in flight. O(1).
+    ///
+    /// - Parameter ignoresLimit: Whether to exceed `countMax`. The caller must bound the number of such requests.
     package mutating func insert(
-        _ waiter: Waiter, sentNanoseconds: Int64, deadlineNanoseconds: Int64, silenceLimit: SilenceLimit? = nil
+        _ waiter: Waiter, sentNanoseconds: Int64, deadlineNanoseconds: Int64, silenceLimit: SilenceLimit? = nil, ignoresLimit: Bool = false
     ) -> UInt64? {
-        guard count < countMax else { return nil }
+        guard count < countMax || ignoresLimit else { return nil }
         count += 1
         var index = entries.count
         if firstFree >= 0, case .free(let next) = entries[firstFree].state {

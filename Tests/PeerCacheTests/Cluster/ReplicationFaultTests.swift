@@ -232,6 +232,64 @@ import Testing
         }
     }
 
+    @Test func largeReadThatWaitsThroughAHandoffIsNotAMiss() async throws {
+        func large(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("large", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero, throwsIfUnreachable: true))
+        }
+        try await runAlone(testConfiguration()) { owner in
+            let keys = 0..<24, value = String(repeating: "v", count: WireLimits.chunkBytes + 1)
+            let seeds = [owner.address].compactMap(\.self)
+            for key in keys { try await large(owner).set(key, value) }
+            let configuration = testConfiguration {
+                ($0.discovery, $0.identity.weight, $0.requestTimeout) = (.peers(seeds), 0, .seconds(60))
+            }
+            try await start(configuration) { caller in
+                try await waitUntilSettled([owner, caller])
+                try await eventually("one connection is left") { owner.core.directory.connectionCount(to: caller.core.me) == 1 }
+                let connection = try #require(owner.core.directory.connection(to: caller.core.me)), room = 1 << 30
+                await withCheckedContinuation { taken in connection.whenRoom(for: room, answering: .max, isKept: false) { taken.resume() } }
+                try await withThrowingTaskGroup(of: String?.self) { group in
+                    for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
+                    try await eventually("the reads wait at the owner") { owner.snapshot().caches["large"]?.served ?? 0 >= keys.count }
+                    let joiner = try CachePeer(configuration: testConfiguration { $0.discovery = .peers(seeds) })
+                    _ = large(joiner)
+                    try await gracefully(joiner) {
+                        try await eventually("the owner has released keys") {
+                            keys.contains { large(owner).core.held(large(owner).core.key($0.keyBytes)) == nil }
+                        }
+                        connection.giveBack(room: room)
+                        var hits = 0
+                        for try await found in group where found == value { hits += 1 }
+                        #expect(hits == keys.count)
+                    }
+                }
+            }
+        }
+    }
+
+    @Test func leaseIsRenewedWhileTheRequestTableIsFull() async throws {
+        try await runAlone(testConfiguration { $0.limits.requestsPerPeerMax = 16 }) { peer in
+            try await ScriptedPeer.join(peer, weight: 1) { other, _ in
+                try await eventually("a renewal arrives") { other.renewalCount > 0 }
+                let connection = try #require(peer.core.directory.connection(to: other.id)), isFull = Lock(false)
+                try await eventually("the table is full") {
+                    for _ in 0..<16 {
+                        connection.call(nowNanoseconds: .max / 2, deadlineNanoseconds: .max) { answer in
+                            if case .failure(.overloaded) = answer { isFull.withLock { $0 = true } }
+                        } _: { id, frames in
+                            var request = WireRequest(kind: .status, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                            request.id = id
+                            frames.append(request)
+                        }
+                    }
+                    return isFull.withLock { $0 }
+                }
+                let renewals = other.renewalCount
+                try await eventually("more renewals arrive") { other.renewalCount > renewals + 2 }
+            }
+        }
+    }
+
     @Test func formerOwnerDoesNotReportMiss() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }

@@ -70,7 +70,11 @@ final class ScriptedPeer: Sendable {
     /// Requests of a kind so far.
     func count(of kind: RequestKind) -> Int { handler.kinds.withLock { $0.count { $0 == kind } } }
 
+    /// The lease renewals so far, which are acknowledged without the script.
+    var renewalCount: Int { handler.renewals.withLock { $0 } }
+
     private final class Handler: PeerRequestHandler {
+        let renewals = Lock(0)
         let kinds = Lock<[RequestKind]>([])
         let script: Script
         let answer: Answer
@@ -81,7 +85,10 @@ final class ScriptedPeer: Sendable {
         }
 
         func handle(_ request: WireRequest, on connection: PeerConnection) {
-            if request.kind == .renewLease { return connection.respond(WireResponse(id: request.id, status: .ok)) }
+            if request.kind == .renewLease {
+                renewals.withLock { $0 += 1 }
+                return connection.respond(WireResponse(id: request.id, status: .ok))
+            }
             if request.kind == .noteReads { return }
             kinds.withLock { $0.append(request.kind) }
             if answer(request, connection) { return }
