@@ -134,8 +134,14 @@ extension ReplicaMachine {
         return all
     }
 
-    /// A peer that may have been succeeded holds its notices back until it has caught up. The replica could be that successor, and marking
-    /// its copy stale would make this peer's older copy the base of the takeover.
+    /// Whether a replica may have taken a slot over while this peer was out of contact. Its notice is held back then, because marking its
+    /// copy stale would make this peer's older copy the base of the next takeover.
+    private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
+        guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
+        if let theirs = takeover?.reports[peer]?[slot] { return theirs.origin != own.origin || theirs.term > own.term }
+        return states[slot].needsTransfer || states[slot].phase == .takingOver || newMembers.contains(peer)
+    }
+
     mutating func sendMissedNotices(_ effects: inout [Effect]) {
         guard !missed.isEmpty, nextMissedNotice.map({ $0 <= now }) ?? true else { return }
         nextMissedNotice = now + configuration.retryAfter
@@ -143,9 +149,8 @@ extension ReplicaMachine {
         missed = SortedMap()
         for (peer, slots) in zip(all.keys, all.values) {
             var due = SlotSet()
-            let hasReported = !newMembers.contains(peer)
             for slot in slots.slots {
-                if hasReported, states[slot].phase != .takingOver { due.insert(slot) } else { missed.insert(slot, for: peer) }
+                if mayBeSuccessor(peer, in: slot) { missed.insert(slot, for: peer) } else { due.insert(slot) }
             }
             if !due.isEmpty { ask(.missed(due, placement: placement.digest), of: peer, as: .missed(peer, due), &effects) }
         }

@@ -138,6 +138,36 @@ import Testing
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
     }
 
+    @Test func returningOwnerThatLosesTheSlotDoesNotMarkItsSuccessorStale() throws {
+        var cluster = try settled(2, copies: [2])
+        let owned = cluster.slots(ownedBy: 0)
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.run()
+        cluster.unresponsive = []
+        cluster.handle(.authority(.lapsed), at: 0)
+        try cluster.place([0, 1])
+        try cluster.place([0, 1, 2])
+        let slot = try #require(owned.first { cluster.placement.owner(of: $0) == cluster.ids[2] })
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.run { $0.from == 0 }
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run(seconds: 5)
+        #expect(cluster.pages.first { $0.to == 2 && $0.modes[slot] != nil }?.from == 1)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
+    }
+
+    @Test func replicaOfTheSameTermIsToldWhileTheTakeoverWaitsForAnotherMember() throws {
+        var cluster = try settled(3, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first { cluster.placement.peers(of: $0, copies: 2).last == cluster.ids[1] })
+        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.unresponsive = [2]
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run()
+        #expect(cluster.servedCount(at: 0) == 0 && cluster.availability(of: slot, at: 1) == .unavailable)
+    }
+
     @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
         var cluster = try settled(2, copies: [2])
         let (ofPaused, ofOther) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
