@@ -33,10 +33,13 @@ extension ByteStore {
                 return
             }
 
-            let needed = mode.isDiverged ? entries.filter { !mayHaveInvalidated($0.entry, $0.id) } : entries
+            let isInvalidated = entries.map { mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
             let tombstones = discardReplacedEntries(of: bucket.index, by: entries, floor: floor, mode, isReloadable, context)
             let deferredBefore = result.deferred.count
-            for (entry, id) in needed { takeIn(entry, id, context, &result) }
+            for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
+                // A later step of the takeover may offer the same entry.
+                if isInvalidated { raiseFloor(for: id, to: entry.stamp) } else { takeIn(entry, id, context, &result) }
+            }
             let last = PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: floor, tombstones: tombstones)
             if result.deferred.count > deferredBefore { result.floors.append(last) } else { raiseFloor(last) }
         }
@@ -87,7 +90,8 @@ extension ByteStore {
     /// Whether this peer's diverged group may have invalidated an entry of the established source.
     private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
         guard isVersioned(id.cache), entry.kind != .tombstone, held(id, entry.key.bytes) == nil else { return false }
-        return shard(of: id).pointee.lock.withLock { entry.stamp < $0.settledFloor(id) }
+        // The merge itself raises the watermarks, so they say nothing unless this peer has applied a later invalidation.
+        return shard(of: id).pointee.lock.withLock { entry.stamp < min($0.settledFloor(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
     private func isVersioned(_ cache: CacheIndex) -> Bool { shared.caches.pointee.isVersioned(cache.value) }

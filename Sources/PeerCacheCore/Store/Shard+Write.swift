@@ -49,6 +49,7 @@ extension Shard {
         if stamp == nil, let refusal = refusal(request, final, found, isMinted: true) { return .done(refusal, final) }
         // Among versions it would be the lowest: it counts as kept and dropped at once, so that everything of before is below the floor.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
+            lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, final)
             return discard(request, final, found)
         }
         if !request.tags.isEmpty, mustDiscardForRemovedTag(request, final) {

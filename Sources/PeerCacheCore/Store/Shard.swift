@@ -21,6 +21,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     var slots: SlotTable
     var entering = EnteringFloors()
     var watermarks = CacheWatermarks()
+    /// The stamp of each versioned cache's latest removal without a version. It is used only for lookups.
+    var lastInvalidation: [UInt16: Stamp] = [:]
     var counts = ShardCounts()
     /// The last shard asked whether it has older values.
     var donorHand = 0

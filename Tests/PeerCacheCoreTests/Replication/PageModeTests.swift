@@ -83,6 +83,15 @@ import Testing
         #expect(target.held(key) == nil)
     }
 
+    @Test(arguments: [false, true]) func divergedPeerSkipsVersionedEntryOnlyAfterAnInvalidation(isInvalidated: Bool) throws {
+        for fixture in [source, target] { fixture.store.setVersioned(fixture.cache) }
+        source.apply(key, stamp(5))
+        if isInvalidated { target.applyTombstone(key, stamp(20)) } else { target.store.raiseFloor(of: key.id.bucket, to: stamp(20)) }
+        // A later step of the same takeover may offer the entry again.
+        try transfer(.replaceDiverged(since: stamp(10).clock), fetch: { if isInvalidated { target.apply(key, stamp(5)) } })
+        #expect((target.held(key) == nil) == isInvalidated)
+    }
+
     @Test func removalFromBeforeTheOtherGroupsOriginCarriesOver() throws {
         target.apply(key, stamp(5))
         source.applyTombstone(key, stamp(30))
