@@ -98,6 +98,9 @@ package final class PeerTransport: Sendable {
     /// Why a peer that knows no other should not take itself for the only one yet; nil: it knows others, or may do so.
     package var solitude: Solitude? { configuration.discovery == nil ? nil : state.withLock { $0.membership }?.solitude }
 
+    /// Whether this peer may not have found its cluster yet.
+    package var isSearching: Bool { configuration.discovery != nil && state.withLock { $0.membership }?.isSearching == true }
+
     // MARK: Lifetime
 
     /// Listens, and joins the cluster in the background.

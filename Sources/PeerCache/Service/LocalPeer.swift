@@ -124,7 +124,7 @@ final class LocalPeer: Sendable {
     func followSearch(_ transport: PeerTransport) async {
         guard isObserver else {
             let isFound = await changes.wait {
-                transport.solitude?.isSearching != true && transport.view?.digest == table.routing.view?.digest
+                !transport.isSearching && transport.view?.digest == table.routing.view?.digest
             }
             if isFound { lease.update(self) { $0.join(now: $1) } }
             return life.found(isFound)

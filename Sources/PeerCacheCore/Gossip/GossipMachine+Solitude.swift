@@ -24,10 +24,24 @@ extension GossipMachine {
             case .version, .settings, .isSelf: break
             }
         }
-        let isTried = hasDiscovered && places.values.allSatisfy { $0.isKnown || $0.isTried }
-        if !isTried, now - joinedAt < configuration.searchMax { return .searching }
+        if hasAddressesToTry { return .searching }
         if answeredSince == nil { return .undiscovered }
         return isProbablyUnlisted ? .unlisted : nil
+    }
+
+    /// Whether this peer may not have found its cluster yet, so that it must not serve any slot.
+    ///
+    /// Peers that start together can find each other first. So the search goes on until every address has been tried, or until a member is
+    /// known that has had time to finish its own search.
+    package var isSearching: Bool {
+        if let solitude { return solitude.isSearching }
+        let searchClock = UInt64(configuration.searchMax.millisecondsRoundedUp) << 16
+        return stage == .joined && hasAddressesToTry
+            && !members.values.contains { $0.record.id != me.id && $0.status.isPresent && $0.record.started &+ searchClock < now.hlc }
+    }
+
+    private var hasAddressesToTry: Bool {
+        now - joinedAt < configuration.searchMax && !(hasDiscovered && places.values.allSatisfy { $0.isKnown || $0.isTried })
     }
 
     /// Discovery has answered, and may not know yet who else there is.

@@ -45,6 +45,8 @@ final class MembershipShell: Sendable {
 
     var solitude: Solitude? { state.withLock { $0.machine.solitude } }
 
+    var isSearching: Bool { state.withLock { $0.machine.isSearching } }
+
     var healthScore: Int { state.withLock { $0.machine.healthScore } }
 
     var myRecord: MemberRecord { state.withLock { $0.machine.me } }

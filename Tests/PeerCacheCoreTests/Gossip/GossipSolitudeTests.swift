@@ -17,6 +17,21 @@ import Testing
         #expect(bench.machine.solitude == nil)
     }
 
+    @Test(arguments: [false, true]) func searchContinuesWhileOnlyNewMembersAreKnown(findsCluster: Bool) throws {
+        let bench = try GossipBench()
+        var (newcomer, established) = (GossipBench.record(7), GossipBench.record(8))
+        (newcomer.started, established.started) = (bench.now.hlc, bench.now.hlc - GossipBench.hours(1))
+        _ = bench.handle(.discovered(seeds, failed: false))
+        _ = bench.accept(newcomer)
+        #expect(bench.machine.isSearching)
+        if findsCluster {
+            _ = bench.accept(established)
+        } else {
+            for id: ConnectionID in 1...3 { _ = bench.handle(.connection(id, .refused)) }
+        }
+        #expect(!bench.machine.isSearching)
+    }
+
     @Test func addressesThatDoNotAnswerMakeNobodyWaitForEver() throws {
         let slow = try GossipBench()
         _ = slow.handle(.discovered(seeds, failed: false))

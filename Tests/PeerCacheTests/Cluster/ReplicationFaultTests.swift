@@ -140,6 +140,29 @@ import Testing
         }
     }
 
+    @Test func newcomersThatFindEachOtherKeepSearching() async throws {
+        final class SlowDiscovery: PeerDiscovery {
+            let answer = Lock<[String]?>(nil)
+            func peers() async throws -> [String] {
+                while answer.withLock({ $0 == nil }) { try await Task.sleep(for: .milliseconds(10)) }
+                return answer.withLock { $0 ?? [] }
+            }
+        }
+        let discovery = SlowDiscovery(), started = ContinuousClock.now
+        try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { first in
+            let seeds = [first.address].compactMap(\.self)
+            try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
+                try await eventually("the second peer serves") { second.core.life.speaksAsOwner }
+                try await eventually("both are placed") { first.core.table.routing.placement.members.count == 2 }
+                try await Task.sleep(for: .milliseconds(200))
+                // On a busy machine the search may have reached its time limit.
+                #expect(!first.core.life.speaksAsOwner || started.duration(to: .now) >= GossipConfiguration().searchMax)
+                discovery.answer.withLock { $0 = seeds }
+                try await eventually("the first peer serves") { first.core.life.speaksAsOwner }
+            }
+        }
+    }
+
     /// Such an invalidation stores no tombstone.
     @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
         final class Addresses: PeerDiscovery {
