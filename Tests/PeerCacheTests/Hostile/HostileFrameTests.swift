@@ -130,9 +130,14 @@ struct Attack: Sendable {
 
     /// The made-up members turn out to be dead, and everything is as before.
     func expectRecovery() async throws {
-        try await eventually("made-up members are gone", seconds: 240) { peer.snapshot().memberCount == 1 }
-        // The peer has lost its majority, so it waits for `isolationTimeout` before it serves again.
-        try await eventually("a get is answered", seconds: 120) { try await get() == .answered(.ok) }
+        // `memberCount` leaves out the members that hold no slots, but a takeover waits for those too.
+        try await eventually("made-up members are gone", seconds: 360) {
+            peer.snapshot().members.count { !["dead", "left"].contains($0.status) } == 1
+        }
+        // The peer has lost its majority, so it waits for `isolationTimeout` before it serves again. A get must not be sent before
+        // that, because it joins as a member that never answers, and the takeover would wait for that member.
+        try await eventually("the peer is ready", seconds: 120) { peer.readiness.isReady }
+        try await eventually("a get is answered") { try await get() == .answered(.ok) }
         try await eventually("nothing is under way") { peer.snapshot().caches.values.allSatisfy { $0.loadsRunning == 0 } }
     }
 
