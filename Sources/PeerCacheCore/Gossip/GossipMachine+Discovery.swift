@@ -19,8 +19,8 @@ extension GossipMachine {
         if !hasDiscovered { answeredSince = nil } else if answeredSince == nil { answeredSince = now }
         takePlaces(at: addresses)
         // Not by `solitude`: as long as addresses are being tried that says so first.
-        let isSearching = hasDiscovered ? isProbablyUnlisted : now - joinedAt < configuration.searchMax
-        if !hadContact, isSearching {
+        let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchMax
+        if retriesSoon {
             resolveAt = resolveAt.map { min($0, now + random.around(Self.resolveEverySearching)) }
         }
     }

@@ -103,8 +103,11 @@ import Testing
         #expect(bench.machine.solitude == .undiscovered)
     }
 
-    @Test func aFailedAnswerIsAskedForAgainSoon() throws {
+    @Test(arguments: [false, true]) func failedDiscoveryIsRetriedSoon(knowsNewcomer: Bool) throws {
         let bench = try GossipBench()
+        var newcomer = GossipBench.record(7)
+        newcomer.started = bench.now.hlc
+        if knowsNewcomer { _ = bench.accept(newcomer) }
         _ = bench.handle(.discovered([], failed: true))
         #expect(bench.advance(by: .milliseconds(1_500)).contains(.resolve))
         _ = bench.handle(.discovered(seeds, failed: false))
