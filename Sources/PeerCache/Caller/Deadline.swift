@@ -47,9 +47,11 @@ extension LocalPeer {
 
     /// Returns the deadline of a call for many keys that begins now, in monotonic nanoseconds.
     ///
-    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another.
-    func batchDeadline(keyCount: Int) -> Int64 {
-        ClusterClock.monotonicNanoseconds + callTimeout * Int64(max(keyCount - 1, 0) / WireLimits.keysMax + 1)
+    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another. A call that
+    /// sends large values gets one for every 8 MiB if that is more.
+    func batchDeadline(keyCount: Int, byteCount: Int = 0) -> Int64 {
+        let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
+        return ClusterClock.monotonicNanoseconds + callTimeout * Int64(extraTimeouts + 1)
     }
 }
 

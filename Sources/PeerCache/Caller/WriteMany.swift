@@ -17,20 +17,20 @@ extension UntypedCache {
     ///   - jitter: shortens the time to live of each.
     /// - Throws: the first error; others may have been written.
     func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none) async throws {
-        let left = await sendMany(pairs, ttl: ttl, jitter)
+        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, jitter)
         do {
-            _ = try await loadMany(count: left.count) { try await self.write(left[$0], of: pairs, ttl: ttl, jitter) }
+            _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter, until: deadline) }
         } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
     }
 
     /// The same, and a pair that cannot be written leaves the others.
     /// - Returns: the errors, in the order of the pairs.
     func writeEach(_ pairs: [Pair], ttl: Duration?) async -> [(any Error)?] {
-        let left = await sendMany(pairs, ttl: ttl, .none)
+        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, .none)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
             for one in left {
                 group.addTask {
-                    do { try await self.write(one, of: pairs, ttl: ttl, .none) } catch {
+                    do { try await self.write(pairs[one.index], ttl: ttl, .none, until: deadline) } catch {
                         return (one.index, self.failed(one.mayBeWritten ? KeyClient.unsure(error) : error))
                     }
                     return (one.index, nil)
@@ -47,15 +47,17 @@ extension UntypedCache {
         let index: Int
         /// It was in a request that has not been answered.
         var mayBeWritten = false
-        /// The deadline of the call in monotonic nanoseconds, if a batch has failed to write the pair.
-        var deadline = Int64.max
 
         init(_ index: Int) { self.index = index }
     }
 
-    private func write(_ left: Left, of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async throws {
-        let pair = pairs[left.index], life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
-        try await Deadline.limit(to: left.deadline) {
+    private func deadline(of pairs: [Pair]) -> Int64 {
+        peer.batchDeadline(keyCount: pairs.count, byteCount: pairs.reduce(0) { $0 + $1.byteCount })
+    }
+
+    private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async throws {
+        let life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: peer.clock.reading()) }
+        try await Deadline.limit(to: deadline) {
             if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
         }
     }
@@ -85,13 +87,11 @@ extension UntypedCache {
                 shares.append((owner, [index]))
             }
         }
-        let deadline = peer.batchDeadline(keyCount: pairs.count)
         return await withTaskGroup(of: [Left].self) { group in
             for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter) } }
-            var failed = await storeMany(own, of: pairs, ttl: ttl, jitter)
-            for await more in group { failed += more }
-            for place in failed.indices { failed[place].deadline = deadline }
-            return left + failed
+            left += await storeMany(own, of: pairs, ttl: ttl, jitter)
+            for await more in group { left += more }
+            return left
         }
     }
 

@@ -232,6 +232,9 @@ package struct LockedKeys: Sendable {
 
     // MARK: Writing
 
+    /// The deadline that all writes of the transaction share, including the second attempts after a lost lock.
+    private var writeDeadline: Int64 { lock.deadline + peer.callTimeout }
+
     /// Writes a locked key and releases its lock.
     /// - Parameter isOverwrite: whether the new value is independent of the old one.
     /// - Returns: false if the owner has not acknowledged the write, for example because it has failed or the lock has expired. The caller
@@ -261,14 +264,14 @@ package struct LockedKeys: Sendable {
     /// - Throws: `.indeterminate` if the key has been written since it was locked, or the errors of any write.
     package func writeWithoutLock(_ change: ByteCache.Change, to bytes: [UInt8]) async throws {
         guard let entry = entries[bytes], case .write(let content, let kept) = change.resolved(exists: entry.held != nil) else { return }
-        let isWritten = try await cache.change(bytes) { found -> (Change, Bool) in
+        func decide(_ found: Found?) -> (Change, isWritten: Bool) {
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
             if found?.stamp == entry.held?.stamp { return (.write(content, keeps: kept), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
             // A value that was to end with the old one has expired together with it.
             return (kept.isEmpty ? .write(content) : .keep, true)
         }
-        if isWritten { return }
+        if try await Deadline.limit(to: writeDeadline, { try await cache.change(bytes, decide) }) { return }
         throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key was lost, and the key has changed since")
     }
 
@@ -295,16 +298,17 @@ package struct LockedKeys: Sendable {
     private func writeLocked(
         _ content: Content, keeping kept: Change.Kept, to key: HashedKey, version: Stamp, at owner: PeerID
     ) async throws -> Bool {
+        let deadline = Deadline(nanoseconds: writeDeadline, requestTimeout: peer.requestPatience.nanoseconds)
         if owner == peer.me {
             guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
             }
             let look = Look(found: nil, guardStamp: version, turn: lock.token)
-            let status = try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key).status
+            let status = try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key, deadline: deadline).status
             return status == .ok || status == .superseded
         }
-        let begun = Stamp(clock: peer.clock.reading(), origin: 0), timeout = peer.configuration.requestTimeout
-        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: timeout) {
+        let begun = Stamp(clock: peer.clock.reading(), origin: 0)
+        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: deadline.remaining) {
             ($0.guardStamp, $0.turn) = (version, lock.token)
             $0.flags.formUnion(kept.flags)
         }

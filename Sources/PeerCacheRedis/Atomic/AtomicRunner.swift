@@ -15,6 +15,8 @@ struct AtomicRunner {
 
     private let command: AtomicCommand
     private let server: RedisServer
+    /// The runs of a script that finds undeclared keys share one timeout, which begins at this monotonic time.
+    private let start = ClusterClock.monotonicNanoseconds
 
     static func run(_ command: AtomicCommand, on server: RedisServer) async -> Reply {
         let runner = AtomicRunner(command: command, server: server)
@@ -70,7 +72,8 @@ struct AtomicRunner {
         // Ports may number their databases differently, so the lock order goes by the names of the caches. Strict caches come first, because
         // their quorums wait for placement changes, which in turn wait for the locks of the other caches.
         func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
-        let ordered = groups.sorted { rank($0.key) < rank($1.key) }, deadline = server.limits.lockDeadline(keyCount: keys.count)
+        let ordered = groups.sorted { rank($0.key) < rank($1.key) }
+        let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
         return try await LockedKeys.retrying { try await runLocked(keys, inOrder: ordered, until: deadline) }
     }
 

@@ -111,12 +111,12 @@ struct KeyRunner: Sendable {
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.unansweredReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
+        // Validation spends the timeout for the locks. So do the reads while some of them fail, because locking then probably fails too.
+        let lockStart = store.unansweredReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
             let keys = Array(Set(keys(of: plan)))
-            // While reads of this cache fail, locking probably fails too, so it does not get a whole new timeout.
-            let isFailing = store.unansweredReads != unansweredReads
-            let deadline = limits.lockDeadline(keyCount: keys.count, spent: isFailing ? ClusterClock.monotonicNanoseconds - start : 0)
+            let deadline = limits.lockDeadline(keyCount: keys.count, since: lockStart)
             let locks = try await LockedKeys.retrying {
                 try await store.lock(keys, .read, valueBytesMax: limits.replyBytesMax, until: deadline)
             }

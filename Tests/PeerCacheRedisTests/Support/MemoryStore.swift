@@ -1,6 +1,7 @@
 import NIOCore
 import PeerCache
 import PeerCacheCore
+import PeerCacheTransport
 import Synchronization
 
 @testable import PeerCacheRedis
@@ -17,6 +18,8 @@ final class MemoryStore: KeyStore {
     let reads = Atomic(0)
     /// Reads and writes of it throw ``Failure``.
     private static let broken = Array("broken".utf8)
+    /// Locking and validating this key take 50 ms.
+    private static let contended = Array("contended".utf8)
     /// An owner takes less than the peer of the port. Changes to longer values fail.
     let valueBytesMax = Atomic(Int.max)
     let cursorEnd = 100
@@ -94,12 +97,19 @@ final class MemoryStore: KeyStore {
         }
     }
 
+    /// The monotonic time and the deadline of each call of `lock`.
+    let lockRequests = Lock<[(time: Int64, deadline: Int64)]>([])
+    /// The monotonic times at which validations of the key `contended` began. They are slow and find a conflict.
+    let conflicts = Lock<[Int64]>([])
+
     let isStrict: Bool
     func refuseIfStrict() {}
 
     /// Reads the keys without excluding other clients. Tests of concurrent transactions use real peers.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
-        supportsLocks ? Snapshot(store: self, values: values.withLock { $0 }) : nil
+        lockRequests.withLock { $0.append((ClusterClock.monotonicNanoseconds, deadline)) }
+        if keys.contains(Self.contended) { try await Task.sleep(for: .milliseconds(50)) }
+        return supportsLocks ? Snapshot(store: self, values: values.withLock { $0 }) : nil
     }
 
     private struct Snapshot: KeyLocks {
@@ -124,7 +134,12 @@ final class MemoryStore: KeyStore {
     }
 
     var now: Stamp { .zero }
-    func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool { !isStrict }
+    func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
+        guard keys.contains(Self.contended) else { return !isStrict }
+        conflicts.withLock { $0.append(ClusterClock.monotonicNanoseconds) }
+        try? await Task.sleep(for: .milliseconds(50))
+        return false
+    }
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool { true }
 
     /// Two keys at a time.

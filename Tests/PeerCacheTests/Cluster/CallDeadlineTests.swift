@@ -32,11 +32,11 @@ import Testing
 
     /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
     private func withScriptedOwner(
+        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true),
         answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
         _ body: (Cache<Int, Int>, ScriptedPeer) async throws -> Void
     ) async throws {
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
-            let options = CacheOptions(nearFor: .zero, throwsIfUnreachable: true)
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
@@ -51,6 +51,17 @@ import Testing
         #expect(throws: Never.self) {
             let placement = try Placement.build(members: routing.placement.members, digest: routing.digest &+ 1, ranks: 1)
             peer.core.table.publish(Routing(placement: placement, me: routing.me, view: routing.view))
+        }
+    }
+
+    private static func respond(
+        _ status: ResponseStatus, to id: UInt64, on connection: PeerConnection, of peer: CachePeer, after delay: Duration
+    ) {
+        Task {
+            try await Task.sleep(for: delay)
+            var response = WireResponse(id: id, status: status)
+            response.placement = peer.core.table.routing.digest
+            connection.respond(response)
         }
     }
 
@@ -97,6 +108,50 @@ import Testing
             }
             try await eventually("the owner has received a single request") { owner.count(of: single) > 0 }
             #expect(owner.count(of: single) <= 4, "for each key, only two round trips of 200 ms can start in the remaining 300 ms")
+        }
+    }
+
+    /// With `ackedBy: 2` the keys are written individually, and the last one starts only when an earlier one has finished.
+    @Test func individualWritesOfSetManyShareOneDeadline() async throws {
+        let width = LoadPace.widthMax, received = Lock(0)
+        try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in
+            guard request.kind == .set else { return false }
+            let isEarly = received.withLock { exchange(&$0, with: $0 + 1) } < width
+            Self.respond(isEarly ? .ok : .notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(isEarly ? 700 : 200))
+            return true
+        } _: { cache, owner in
+            let values = Dictionary(uniqueKeysWithValues: (0...width).map { ($0, $0) })
+            await #expect(throws: PeerCacheError.self) { try await cache.setMany(values) }
+            try await eventually("the owner has received a request") { owner.count(of: .set) > 0 }
+            #expect(owner.count(of: .set) <= width + 2, "only two round trips of 200 ms can start in the remaining 300 ms")
+        }
+    }
+
+    @Test func writeOfKeyThatLostItsLockKeepsTheDeadlineOfTheTransaction() async throws {
+        let reply = LockReply(valueBytesMax: 1000, looks: [Look(found: nil, guardStamp: .zero)]).encoded()
+        try await withScriptedOwner { request, connection, peer in
+            switch request.kind {
+            case .lock:
+                var response = WireResponse(id: request.id, status: .ok)
+                reply.withUnsafeReadableBytes { bytes in
+                    response.value = bytes
+                    connection.respond(response)
+                }
+            case .change, .look: Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
+            default: return false
+            }
+            return true
+        } _: { cache, owner in
+            let key = 1.keyBytes, change = ByteCache.Change.store(ByteBuffer(string: "1"), ttl: nil)
+            let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
+            let locked = try #require(
+                try await LockedKeys([cache.core.key(key)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline))
+            // This leaves 300 ms of the `requestTimeout` that follows the deadline of the locks.
+            try await Task.sleep(for: .nanoseconds(deadline + 700_000_000 - ClusterClock.monotonicNanoseconds))
+            #expect(try await !locked.writeIfLocked(change, to: key))
+            try await expectError(.peerUnreachable) { try await locked.writeWithoutLock(change, to: key) }
+            try await eventually("the owner has received the second attempt") { owner.count(of: .look) > 0 }
+            #expect(owner.count(of: .look) == 1, "the first attempt left no time for a retry")
         }
     }
 
