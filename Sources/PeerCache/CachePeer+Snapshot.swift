@@ -204,8 +204,12 @@ extension PeerReadiness {
             reasons.append("no connection to peer \(member.id)")
         }
         switch transport.solitude {
-        case nil where transport.isSearching: reasons.append("only newly started peers have been found, so the search continues")
-        case nil: if case .searching = phase { reasons.append("other peers have been found and are being placed") }
+        case nil:
+            guard case .searching = phase else { break }
+            reasons.append(
+                transport.isSearching
+                    ? "only newly started peers have been found, so the search continues"
+                    : "other peers have been found and are being placed")
         case .searching: reasons.append("the addresses that `discovery` names are being tried")
         case .unlisted: reasons.append("`discovery` does not name this peer yet, so it may not know others either: for up to 40 seconds")
         case .undiscovered: reasons.append("`discovery` has not answered yet: the log says why")
