@@ -69,7 +69,7 @@ extension UntypedCache {
                     explanation.lastEvent = KeyEvent(lastLoss(key), stamp: info?.stamp ?? .zero, at: holder, routing)
                 }
             } else {
-                switch await call(holder, .inspect, about: key.bytes, patience: Patience(deadline.remaining)) {
+                switch await call(holder, .inspect, about: key.bytes, patience: Patience(deadline)) {
                 case .success(let response) where response.status == .ok: held = (response.stamp, response.ttlMilliseconds)
                 case .success(let response):
                     let loss = response.miss.map { KeyLoss(reason: MissReason($0), millisecondsAgo: response.ttlMilliseconds) }

@@ -99,7 +99,7 @@ extension UntypedCache {
     }
 
     private func ask(_ member: PeerID, _ value: [UInt8], _ placement: UInt64, _ deadline: Deadline) async throws -> WireListing? {
-        switch await call(member, .keys, value: value, patience: Patience(deadline.remaining), { $0.placement = placement }) {
+        switch await call(member, .keys, value: value, patience: Patience(deadline), { $0.placement = placement }) {
         case .success(let response):
             switch response.status {
             case .ok: return response.value.withUnsafeReadableBytes { try? WireListing($0) }

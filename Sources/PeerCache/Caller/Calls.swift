@@ -26,10 +26,10 @@ extension UntypedCache {
     /// Sends content to another peer, and waits for its answer.
     /// - Parameter complete: sets what else the request says.
     func send(
-        _ kind: RequestKind, _ content: Content, of key: HashedKey, stamp: Stamp, to other: PeerID, patience: Duration,
+        _ kind: RequestKind, _ content: Content, of key: HashedKey, stamp: Stamp, to other: PeerID, patience: Patience,
         _ complete: (inout WireRequest) -> Void = { _ in }
     ) async -> Result<PeerResponse, PeerCallError> {
-        await peer.call(other, patience: Patience(patience), large: content.large, mustSend: kind == .apply) { id, milliseconds, frames in
+        await peer.call(other, patience: patience, large: content.large, mustSend: kind == .apply) { id, milliseconds, frames in
             withRequest(kind, about: key.bytes, bringing: content) { request in
                 request.id = id
                 request.deadlineMilliseconds = milliseconds
@@ -187,13 +187,15 @@ extension LocalPeer {
         var answer: Result<PeerResponse, PeerCallError> = .failure(.unreachable)
         if isObserver, !isConnected(to: other) { await reach(other) }
         if let connection = directory.connection(to: other) {
-            let now = ClusterClock.monotonicNanoseconds
+            let now = ClusterClock.monotonicNanoseconds, timeout = patience.timeout(at: now)
+            // The remaining keys of an overdue call would otherwise each wait for an unresponsive peer.
+            let leavesSilent = leavesSilent || now >= patience.deadline
             var measured = MeasuredCall(connection, began: now, cluster: configuration.cluster)
             answer = await connection.call(
-                nowNanoseconds: now, deadlineNanoseconds: now &+ patience.nanoseconds, large: large, mustSend: mustSend,
-                isLeft: isLeft, leavesSilent: leavesSilent, silenceLimit: patience.silenceLimit
+                nowNanoseconds: now, deadlineNanoseconds: now &+ timeout, large: large, mustSend: mustSend,
+                isLeft: isLeft, leavesSilent: leavesSilent, silenceLimit: patience.silenceLimit(at: now)
             ) { id, frames in
-                measured.encode(into: &frames) { encode(id, patience.milliseconds, &$0) }
+                measured.encode(into: &frames) { encode(id, Patience.milliseconds(of: timeout), &$0) }
             }
             measured.end(answer, metrics)
         }
@@ -230,19 +232,5 @@ extension LocalPeer {
             guard let other else { return false }
             return isConnected(to: other) || tasks.isStopped
         }
-    }
-}
-
-/// How long a caller waits for an answer, in the two units that a call needs.
-struct Patience: Sendable {
-    let nanoseconds: Int64
-    let milliseconds: UInt32
-    /// A shorter limit, in nanoseconds, that applies while the peer sends nothing at all.
-    var silenceLimit: Int64?
-
-    init(_ duration: Duration) {
-        // Half of the range: added to any clock reading it does not overflow.
-        nanoseconds = min(duration.nanosecondsSaturating, .max / 2)
-        milliseconds = UInt32(clamping: duration.millisecondsRoundedUp)
     }
 }

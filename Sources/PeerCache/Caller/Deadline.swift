@@ -6,18 +6,13 @@ struct Deadline: Sendable {
     /// The deadline of a call that consists of several operations on keys, while the current task runs one of them.
     @TaskLocal private static var enclosing = Int64.max
 
-    /// The last request gets at least this long. A write that timed out at once would be indeterminate for no reason.
-    private static let minimumNanoseconds: Int64 = 250_000_000
-
     /// In monotonic nanoseconds.
     let nanoseconds: Int64
     /// The limit for one request, in nanoseconds.
     let requestTimeout: Int64
 
-    var nanosecondsLeft: Int64 { max(nanoseconds &- ClusterClock.monotonicNanoseconds, Self.minimumNanoseconds) }
-
     /// The timeout of a request that is sent now.
-    var remaining: Duration { .nanoseconds(min(requestTimeout, nanosecondsLeft)) }
+    var remaining: Duration { .nanoseconds(Patience(self).timeout(at: ClusterClock.monotonicNanoseconds)) }
 
     /// The latest deadline that an operation of the current task may have, in monotonic nanoseconds.
     static var limit: Int64 { enclosing }
@@ -35,15 +30,46 @@ struct Deadline: Sendable {
     }
 }
 
+/// How long a caller waits for the response to one request. The time that is left until a deadline is computed when the request is sent.
+struct Patience: Sendable {
+    /// The last request of a call gets at least this long. A write that timed out at once would be indeterminate for no reason.
+    private static let minimumNanoseconds: Int64 = 250_000_000
+
+    /// The timeout if no deadline shortens it.
+    let nanoseconds: Int64
+    /// The deadline of the call, in monotonic nanoseconds.
+    private(set) var deadline = Int64.max
+    /// A deadline that applies only while the peer sends nothing at all, in monotonic nanoseconds.
+    var silenceDeadline: Int64?
+
+    init(_ duration: Duration) {
+        // Half of the range: added to any clock reading it does not overflow.
+        nanoseconds = min(duration.nanosecondsSaturating, .max / 2)
+    }
+
+    init(_ deadline: Deadline) {
+        nanoseconds = deadline.requestTimeout
+        self.deadline = deadline.nanoseconds
+    }
+
+    /// Returns the timeout of a request that is sent at the monotonic time `now`, in nanoseconds.
+    func timeout(at now: Int64) -> Int64 { min(nanoseconds, max(deadline &- now, Self.minimumNanoseconds)) }
+
+    /// Returns the shorter timeout that applies while the peer sends nothing at all, in nanoseconds.
+    func silenceLimit(at now: Int64) -> Int64? { silenceDeadline.map { max($0 &- now, Self.minimumNanoseconds) } }
+
+    /// Converts a timeout to the unit of the wire format, rounding up.
+    static func milliseconds(of nanoseconds: Int64) -> UInt32 { UInt32(clamping: (nanoseconds + 999_999) / 1_000_000) }
+}
+
 extension LocalPeer {
     /// The time that a call without a loader may take, in nanoseconds.
     var callTimeout: Int64 { max(requestPatience.nanoseconds, CallerOperation.minimumTimeout) }
 
     /// Returns the deadline of an operation that begins now.
-    func makeDeadline() -> Deadline {
-        Deadline(
-            nanoseconds: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit), requestTimeout: requestPatience.nanoseconds)
-    }
+    func makeDeadline() -> Deadline { makeDeadline(at: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit)) }
+
+    func makeDeadline(at nanoseconds: Int64) -> Deadline { Deadline(nanoseconds: nanoseconds, requestTimeout: requestPatience.nanoseconds) }
 
     /// Returns the deadline of a call for many keys that begins now, in monotonic nanoseconds.
     ///

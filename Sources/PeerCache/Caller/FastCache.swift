@@ -130,7 +130,7 @@ extension FastCache {
         let flags: RequestFlags = offers ? .loads : cache.loader == nil ? .none : .mayLoad
         // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
         var patience = cache.loadPatience
-        if flags == .none { patience.silenceLimit = deadline.nanosecondsLeft }
+        if flags == .none { patience.silenceDeadline = deadline.nanoseconds }
         switch await ask(owner, about: key, flags: flags, patience: patience) {
         case .success(let response):
             // A peer of an earlier version does not say why.
@@ -175,7 +175,7 @@ extension FastCache {
     private func readHeld(
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<Found?> {
-        let answer = await cache.call(owner, .look, about: key.bytes, patience: Patience(deadline.remaining), leavesSilent: true) {
+        let answer = await cache.call(owner, .look, about: key.bytes, patience: Patience(deadline), leavesSilent: true) {
             $0.flags = .readOnly
         }
         switch answer {
@@ -228,7 +228,7 @@ extension FastCache {
                 // From a peer that is cut off nobody hears of removals.
                 let isCurrent = owner.map { $0 == peer.me || peer.isReached($0) } ?? true
                 if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
-            } else if case .success(let response) = await ask(holder, about: key, flags: flags, patience: Patience(deadline.remaining)),
+            } else if case .success(let response) = await ask(holder, about: key, flags: flags, patience: Patience(deadline)),
                 response.status == .ok
             {
                 found = Found(response, source: .fallback)
@@ -277,7 +277,7 @@ extension FastCache {
         if peer.isCutOff(from: owner) { return notServing() }
         let kind: RequestKind = if written != nil { .removeOlder } else if case .tombstone = content { .remove } else { .set }
         let answer = await peer.writeFence.attempt(at: peer.clock) { begun, fence in
-            await cache.send(kind, content, of: key, stamp: written ?? begun, to: owner, patience: deadline.remaining) {
+            await cache.send(kind, content, of: key, stamp: written ?? begun, to: owner, patience: Patience(deadline)) {
                 $0.guardStamp = fence
             }
         }
@@ -319,7 +319,9 @@ extension FastCache {
     private func changeHere<Result>(
         _ key: HashedKey, _ deadline: Deadline, wantsTurn: Bool, _ decide: (Found?) throws -> (Change, Result)
     ) async throws -> KeyClient.Attempt<Result> {
-        let turn = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn)
+        let turn = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn, until: deadline.nanoseconds)
+        // If the wait has timed out, `decide` could see a transaction that is only partly written.
+        if cache.updateQueue.blocksWrite(of: key.bytes, turn: turn) { return notServing() }
         guard let look = await cache.owner.look(at: key, turn: turn) else { return notServing() }
         // Once more for what is not written.
         defer { cache.updateQueue.end(key.bytes, look.turn) }
@@ -339,7 +341,7 @@ extension FastCache {
         _ decide: (Found?) throws -> (Change, Result)
     ) async throws -> KeyClient.Attempt<Result> {
         let look: Look
-        let patience = Patience(deadline.remaining)
+        let patience = Patience(deadline)
         switch await cache.call(owner, .look, about: key.bytes, patience: patience, { if wantsTurn { $0.flags = .turn } }) {
         case .success(let response):
             switch response.status {
@@ -357,7 +359,7 @@ extension FastCache {
         guard case .write(let content, let kept) = change else { return .done(result) }
         isWritten = true
         let begun = Stamp(clock: peer.clock.reading(), origin: 0)
-        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: deadline.remaining) {
+        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: Patience(deadline)) {
             $0.guardStamp = look.guardStamp
             $0.turn = look.turn
             $0.flags.formUnion(kept.flags)
@@ -449,6 +451,6 @@ extension FastCache {
     }
 
     private var unsettled: PeerCacheError {
-        PeerCacheError(.peerUnreachable, "The key's owner was not ready to serve it in time. Nothing was changed.")
+        PeerCacheError(.peerUnreachable, "The key was locked, or its owner was not ready to serve it in time. Nothing was changed.")
     }
 }

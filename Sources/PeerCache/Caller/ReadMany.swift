@@ -144,7 +144,7 @@ extension FastCache {
     /// - Throws: when the loader did, there, or when there is too much to do.
     private func ask(_ batch: Batch, of owner: PeerID) async throws -> PeerResponse? {
         var patience = cache.loadPatience
-        if cache.loader == nil { patience.silenceLimit = peer.makeDeadline().nanosecondsLeft }
+        if cache.loader == nil { patience.silenceDeadline = peer.makeDeadline().nanoseconds }
         let answer = await cache.call(owner, .getMany, value: batch.keys, patience: patience, leavesSilent: true) {
             if cache.keepsNear { $0.flags = .near }
         }

@@ -17,7 +17,7 @@ extension UntypedCache {
     ///   - jitter: shortens the time to live of each.
     /// - Throws: the first error; others may have been written.
     func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none) async throws {
-        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, jitter)
+        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
         do {
             _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter, until: deadline) }
         } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
@@ -26,7 +26,7 @@ extension UntypedCache {
     /// The same, and a pair that cannot be written leaves the others.
     /// - Returns: the errors, in the order of the pairs.
     func writeEach(_ pairs: [Pair], ttl: Duration?) async -> [(any Error)?] {
-        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, .none)
+        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, .none, until: deadline)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
             for one in left {
                 group.addTask {
@@ -69,7 +69,7 @@ extension UntypedCache {
         return written
     }
 
-    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
+    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [Left] {
         let isSimple = votes == nil && options.ackedBy == 1 && tier == nil && !types.isVersioned && pairs.count > 1
         guard isSimple else { return pairs.indices.map(Left.init) }
         let routing = peer.table.routing
@@ -87,8 +87,9 @@ extension UntypedCache {
                 shares.append((owner, [index]))
             }
         }
+        let patience = Patience(peer.makeDeadline(at: deadline))
         return await withTaskGroup(of: [Left].self) { group in
-            for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter) } }
+            for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, patience) } }
             left += await storeMany(own, of: pairs, ttl: ttl, jitter)
             for await more in group { left += more }
             return left
@@ -135,7 +136,9 @@ extension UntypedCache {
     }
 
     /// Writes of keys that another peer owns, in one request after another: sent all at once they would fill the connection's queue.
-    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter) async -> [Left] {
+    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ patience: Patience) async
+        -> [Left]
+    {
         let isRemoval = pairs[0].value == nil
         var rest = indices[...], left: [Left] = []
         while !rest.isEmpty {
@@ -152,7 +155,7 @@ extension UntypedCache {
             }
             let mark = peer.pendingRemovals.mark
             let answer = await peer.writeFence.attempt(at: peer.clock) { begun, fence in
-                await call(owner, .setMany, value: bytes, patience: peer.requestPatience) {
+                await call(owner, .setMany, value: bytes, patience: patience) {
                     ($0.stamp, $0.guardStamp) = (begun, fence)
                     ($0.ttlMilliseconds, $0.jitter) = (ttl.map { UInt64($0.millisecondsRoundedUp) }, jitter)
                     if isRemoval { $0.flags = .tombstone }

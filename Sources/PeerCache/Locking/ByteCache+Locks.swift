@@ -21,7 +21,9 @@ extension ByteCache {
             try core.refuseVersions()
             for key in keys { try await core.prepare(key) }
             let keys = keys.map(core.key)
-            for key in keys where core.peer.pendingRemovals.covers(key, of: core) { _ = try await core.remove(key) }
+            for key in keys where core.peer.pendingRemovals.covers(key, of: core) {
+                _ = try await Deadline.limit(to: deadline) { try await core.remove(key) }
+            }
             return try await LockedKeys(keys, of: core, mode, valueBytesMax: valueBytesMax, deadline: deadline)
         } catch let error as PeerCacheError { throw core.failed(error) }
     }
@@ -53,6 +55,11 @@ extension ByteCache {
     /// Runs the reads of one command under one deadline, unless the cache has a loader.
     package func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
         await Deadline.limit(to: core.readDeadline(keyCount: keyCount), body)
+    }
+
+    /// Runs the operations of a command under the deadline that it got at the monotonic time `arrival`.
+    package func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async rethrows -> Result {
+        try await Deadline.limit(to: arrival + core.peer.callTimeout, body)
     }
 
     /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.

@@ -168,7 +168,7 @@ package struct LockedKeys: Sendable {
         }
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
         var patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
-        patience.silenceLimit = Deadline(nanoseconds: lock.deadline, requestTimeout: patience.nanoseconds).nanosecondsLeft
+        patience.silenceDeadline = lock.deadline
         let answer = await cache.call(owner, .lock, value: batch.encoded, patience: patience, leavesSilent: true) {
             ($0.turn, $0.ttlMilliseconds) = (lock.token, UInt64(wait / 1_000_000))
             if withValues { $0.flags.formUnion(.value) }
@@ -188,7 +188,7 @@ package struct LockedKeys: Sendable {
             throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
         }
         for index in reply.omitted {
-            switch await cache.fetch(batch.keys[index], from: owner, patience: peer.requestPatience) {
+            switch await cache.fetch(batch.keys[index], from: owner, patience: Patience(peer.makeDeadline(at: lock.deadline))) {
             case .held(let found): reply.looks[index] = Look(found: found, guardStamp: found.stamp)
             case .absent(let stamp): reply.looks[index] = Look(found: nil, guardStamp: stamp)
             case .refused, .unknown: return .retry
@@ -298,7 +298,7 @@ package struct LockedKeys: Sendable {
     private func writeLocked(
         _ content: Content, keeping kept: Change.Kept, to key: HashedKey, version: Stamp, at owner: PeerID
     ) async throws -> Bool {
-        let deadline = Deadline(nanoseconds: writeDeadline, requestTimeout: peer.requestPatience.nanoseconds)
+        let deadline = peer.makeDeadline(at: writeDeadline)
         if owner == peer.me {
             guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
@@ -308,7 +308,7 @@ package struct LockedKeys: Sendable {
             return status == .ok || status == .superseded
         }
         let begun = Stamp(clock: peer.clock.reading(), origin: 0)
-        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: deadline.remaining) {
+        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: Patience(deadline)) {
             ($0.guardStamp, $0.turn) = (version, lock.token)
             $0.flags.formUnion(kept.flags)
         }

@@ -60,7 +60,7 @@ extension KeyOwner {
     }
 
     private func confirms(_ content: Content, of key: HashedKey, stamp: Stamp, _ holder: PeerID, within patience: Duration) async -> Bool {
-        switch await cache.send(.apply, content, of: key, stamp: stamp, to: holder, patience: patience) {
+        switch await cache.send(.apply, content, of: key, stamp: stamp, to: holder, patience: Patience(patience)) {
         case .success(let response):
             if response.status == .ok || response.status == .superseded { return true }
             // Of a removal the floor is enough.

@@ -156,7 +156,7 @@ struct KeyOwner: KeyHolder {
         // A tracked write holds up the tracking of all others, so it is not tracked while it waits for a key lock or for the tier.
         var side: Int?
         defer { if let side { peer.copies.ended(side) } }
-        let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn) {
+        let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn, until: deadline?.nanoseconds ?? .max) {
             if options.ackedBy < options.copies { side = peer.copies.began() }
             return store(write, to: key)
         }

@@ -18,6 +18,8 @@ final class UpdateQueue: Sendable {
     }
     private struct Waiter {
         let holder: Holder
+        /// The monotonic time after which the waiter gives up.
+        let deadline: Int64
         let continuation: UnsafeContinuation<UInt64, Never>
     }
     private struct Queue {
@@ -62,11 +64,13 @@ final class UpdateQueue: Sendable {
     // MARK: Turns
 
     /// Waits while another caller has the key's turn or lock.
-    /// - Parameter isWanted: whether to take a turn even if the key has no queue yet.
-    /// - Returns: the turn, which the caller must end, or 0 if it needs none.
-    func take(_ key: [UInt8], isWanted: Bool) async -> UInt64 {
+    /// - Parameters:
+    ///   - isWanted: whether to take a turn even if the key has no queue yet.
+    ///   - deadline: the monotonic time at which to stop waiting.
+    /// - Returns: the turn, which the caller must end, or 0 if it needs none or the deadline has passed.
+    func take(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
         if isIdle, !isWanted { return 0 }
-        return await enqueue(key, lock: nil, createsQueue: isWanted)
+        return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
     /// Passes the key to the next waiter. If the turn or lock is still waiting, it leaves the queue. If it has ended, nothing happens.
@@ -94,7 +98,9 @@ final class UpdateQueue: Sendable {
     // MARK: Locks
 
     /// Waits for the key's lock, which ``end(_:_:)`` releases. Returns false if the lock's deadline passes first.
-    func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool { await enqueue(key, lock: lock, createsQueue: true) != 0 }
+    func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool {
+        await enqueue(key, lock: lock, createsQueue: true, until: lock.deadline) != 0
+    }
 
     /// Registers a lock request that a task will serve, so that ``abortRequests(of:)`` can stop it. Balance it with ``endRequest(of:)``.
     func beginRequest(of token: UInt64) { state.withLock { $0.requests[token, default: Requests()].count += 1 } }
@@ -125,9 +131,11 @@ final class UpdateQueue: Sendable {
     }
 
     /// Queues a write behind the key's lock, and calls `body` before the next transaction gets it.
-    func write<Result>(_ key: [UInt8], turn: UInt64?, _ body: () -> Result) async -> Result {
+    ///
+    /// If the deadline passes first, `body` runs while the key is still locked, so it must check ``blocksWrite(of:turn:)``.
+    func write<Result>(_ key: [UInt8], turn: UInt64?, until deadline: Int64 = .max, _ body: () -> Result) async -> Result {
         guard blocksWrite(of: key, turn: turn) else { return body() }
-        let own = await take(key, isWanted: false)
+        let own = await take(key, isWanted: false, until: deadline)
         defer { end(key, own) }
         return body()
     }
@@ -139,7 +147,7 @@ final class UpdateQueue: Sendable {
         if isIdle { return }
         let now = ClusterClock.monotonicNanoseconds
         let (holders, timedOut) = state.withLock { state in
-            func hasTimedOut(_ waiter: Waiter) -> Bool { waiter.holder.lock.map { now > $0.deadline } ?? false }
+            func hasTimedOut(_ waiter: Waiter) -> Bool { now > waiter.deadline }
             var timedOut: [Waiter] = []
             for (key, queue) in state.queues where queue.waiting.contains(where: hasTimedOut) {
                 timedOut += queue.waiting.filter(hasTimedOut)
@@ -162,7 +170,7 @@ final class UpdateQueue: Sendable {
         for waiter in waiting { waiter.continuation.resume(returning: 0) }
     }
 
-    private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool) async -> UInt64 {
+    private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool, until deadline: Int64) async -> UInt64 {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<UInt64, Never>) in
             let granted: UInt64? = update { state in
                 let current = state.queues[key]?.holder
@@ -173,7 +181,7 @@ final class UpdateQueue: Sendable {
                 state.lastTurn += 1
                 let holder = Holder(turn: lock?.token ?? state.lastTurn, lock: lock)
                 guard current == nil else {
-                    state.queues[key]?.waiting.append(Waiter(holder: holder, continuation: continuation))
+                    state.queues[key]?.waiting.append(Waiter(holder: holder, deadline: deadline, continuation: continuation))
                     return nil
                 }
                 state.queues[key] = Queue(holder: holder, since: ClusterClock.monotonicNanoseconds)

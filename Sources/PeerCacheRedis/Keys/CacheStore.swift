@@ -77,8 +77,12 @@ final class CacheStore: KeyStore {
         try await cache.lock(keys, mode, valueBytesMax: valueBytesMax, until: deadline).map { CacheLocks(keys: $0, expiry: expiry) }
     }
 
-    func withReadDeadline(keyCount: Int, _ body: () async -> Reply) async -> Reply {
+    func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
         await cache.withReadDeadline(keyCount: keyCount, body)
+    }
+
+    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result {
+        try await cache.withDeadline(since: arrival, body)
     }
 
     var now: Stamp { cache.now }

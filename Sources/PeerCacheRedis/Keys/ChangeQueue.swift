@@ -33,7 +33,7 @@ final class ChangeQueue: Sendable {
     func change(
         _ key: [UInt8], in store: any KeyStore, _ limits: ServerLimits, isScript: Bool = false, _ body: @escaping Body
     ) async throws -> [Reply] {
-        let lane = Lane(key: key, isScript: isScript)
+        let lane = Lane(key: key, isScript: isScript), arrival = ClusterClock.monotonicNanoseconds
         let turn = await withUnsafeContinuation { (continuation: UnsafeContinuation<Turn, Never>) in
             let isFirst = waiting.withLock { waiting in
                 let isFirst = waiting[lane] == nil
@@ -48,12 +48,14 @@ final class ChangeQueue: Sendable {
             defer { pass(lane, others) }
             do {
                 let bodies = [body] + others.map(\.body)
-                let replies = try await store.changeOrRemove(key) { held in
+                func decide(_ held: HeldValue?) -> (KeyChange, [[Reply]]) {
                     var state = KeyState(held, limits), replies: [[Reply]] = []
                     let end = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
                     for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < end { replies.append(body(&state)) }
                     return (state.change, replies)
                 }
+                // The leader has waited longest, so its deadline is the earliest.
+                let replies = try await store.withDeadline(since: arrival) { try await store.changeOrRemove(key, decide) }
                 for (other, replies) in zip(others, replies.dropFirst()) { other.continuation.resume(returning: .done(.success(replies))) }
                 others.removeFirst(replies.count - 1)
                 return replies[0]

@@ -111,7 +111,7 @@ struct KeyRunner: Sendable {
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.unansweredReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        // Validation spends the timeout for the locks. So do the reads while some of them fail, because locking then probably fails too.
+        // The lock timeout starts before validation. If a read has failed, it starts before the reads, because locking probably fails too.
         let lockStart = store.unansweredReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
@@ -173,22 +173,28 @@ struct KeyRunner: Sendable {
     func run(_ batch: CommandBatch) async -> [Reply] {
         let steps = batch.steps
         switch batch.kind {
-        case _ where steps.count == 1: break
+        case _ where steps.count == 1: return await runEach(steps)
         case .store(let ttl):
             let values = steps.map { step in
                 if case .store(let value, _) = step.operation { (step.key, value) } else { (step.key, ByteBuffer()) }
             }
             return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
-        case .read where store.loads: break  // a loader that fails must not run again for the sake of the others
-        case .read:
-            // If one of them fails, the others have their values nevertheless.
-            guard let values = try? await store.getMany(steps.map(\.key)) else { break }
-            return zip(steps, values).map { step, value in
-                var state = self.state(value.map { HeldValue(value: $0, ttl: nil) })
-                return step.operation.run(&state).limited
-            }
+        case .read where store.loads: return await runEach(steps)  // a loader that fails must not run again for the sake of the others
+        case .read: return await store.withReadDeadline(keyCount: steps.count) { await readTogether(steps) }
         }
-        return await withTaskGroup(of: (Int, Reply?).self) { tasks in
+    }
+
+    private func readTogether(_ steps: [KeyStep]) async -> [Reply] {
+        // If one of them fails, the others have their values nevertheless.
+        guard let values = try? await store.getMany(steps.map(\.key)) else { return await runEach(steps) }
+        return zip(steps, values).map { step, value in
+            var state = self.state(value.map { HeldValue(value: $0, ttl: nil) })
+            return step.operation.run(&state).limited
+        }
+    }
+
+    private func runEach(_ steps: [KeyStep]) async -> [Reply] {
+        await withTaskGroup(of: (Int, Reply?).self) { tasks in
             for (index, step) in steps.enumerated() { tasks.addTask { (index, await run([step], of: step.key).first) } }
             var replies = [Reply](repeating: .null, count: steps.count)
             for await (index, reply) in tasks { replies[index] = (reply ?? .null).limited }

@@ -75,6 +75,8 @@ protocol KeyStore: Sendable {
     func removeAll() async throws
     /// Calls `decide` with what is held, again if that has changed meanwhile, and does what it says.
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result
+    /// Runs the operations of a command under the deadline that it got at the monotonic time `arrival`.
+    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result
     /// Cursors are below it.
     var cursorEnd: Int { get }
     /// Some of the keys; the next ones from `next` on, nil: there are no more. Begins with 0.
@@ -90,7 +92,7 @@ protocol KeyStore: Sendable {
     /// - Parameter valueBytesMax: the limit for all values together, or nil if their bytes are not needed. A strict cache then reads nothing.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
     /// Runs the reads of one command under one deadline, unless the cache has a loader.
-    func withReadDeadline(keyCount: Int, _ body: () async -> Reply) async -> Reply
+    func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
     /// The cluster's time.
     var now: Stamp { get }
     /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
@@ -111,7 +113,9 @@ protocol KeyStore: Sendable {
 extension KeyStore {
     var unansweredReads: Int { 0 }
 
-    func withReadDeadline(keyCount: Int, _ body: () async -> Reply) async -> Reply { await body() }
+    func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result { await body() }
+
+    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result { try await body() }
 
     /// As ``change(_:_:)``. A value that is too long for the key's owner, which may take less than this peer, removes the old one as it does here.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {

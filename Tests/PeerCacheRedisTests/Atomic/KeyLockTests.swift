@@ -29,6 +29,18 @@ import Testing
         }
     }
 
+    @Test(arguments: ["SET k0 1", "INCR k0", "SETNX k0 1"]) func writeAtTheOwnerGivesUpOnALock(command: String) async throws {
+        try await withPorts(1) { peers, ports in
+            let locked = try await lock(on: peers[0], within: .seconds(30))
+            try await RespClient.connected(to: ports[0].address) { client in
+                try await client.write(command)
+                #expect(try await client.text().hasPrefix("-TRYAGAIN"))
+                locked.release()
+                try await client.expect("GET k0", .null)
+            }
+        }
+    }
+
     @Test func expiredLockCannotOverwriteALaterWrite() async throws {
         try await withPorts(2) { peers, ports in
             let stalled = try await lock(on: peers[0], within: .seconds(1))

@@ -41,6 +41,7 @@ final class MemoryStore: KeyStore {
     /// The key `slow` takes its time.
     func get(_ key: [UInt8]) async throws -> HeldValue? {
         reads.wrappingAdd(1, ordering: .relaxed)
+        recordOperation()
         if key == Array("slow".utf8) { try await Task.sleep(for: .milliseconds(50)) }
         if key == Self.broken { throw Failure() }
         return values.withLock { $0[key] }
@@ -48,6 +49,7 @@ final class MemoryStore: KeyStore {
 
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         reads.wrappingAdd(1, ordering: .relaxed)
+        recordOperation()
         if keys.contains(Self.broken) { throw Failure() }
         return values.withLock { values in keys.map { values[$0]?.value } }
     }
@@ -75,6 +77,7 @@ final class MemoryStore: KeyStore {
     func removeAll() async throws { values.withLock { $0 = [:] } }
 
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {
+        recordOperation()
         if key == Array("slow".utf8) { try await Task.sleep(for: .milliseconds(50)) }
         if fails.load(ordering: .relaxed) { throw Failure() }
         return try changed(key, decide)
@@ -95,6 +98,20 @@ final class MemoryStore: KeyStore {
             }
             return result
         }
+    }
+
+    @TaskLocal private static var timeoutStart: Int64?
+    /// The monotonic time of each read and change, and the time at which the timeout of its command began, if it has one.
+    let operations = Lock<[(time: Int64, timeoutStart: Int64?)]>([])
+
+    private func recordOperation() { operations.withLock { $0.append((ClusterClock.monotonicNanoseconds, Self.timeoutStart)) } }
+
+    func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
+        await Self.$timeoutStart.withValue(ClusterClock.monotonicNanoseconds, operation: body)
+    }
+
+    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result {
+        try await Self.$timeoutStart.withValue(arrival, operation: body)
     }
 
     /// The monotonic time and the deadline of each call of `lock`.

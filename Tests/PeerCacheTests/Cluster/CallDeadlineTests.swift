@@ -1,4 +1,6 @@
+import Dispatch
 import NIOCore
+import NIOPosix
 import PeerCacheCore
 import PeerCacheTransport
 import Testing
@@ -32,15 +34,15 @@ import Testing
 
     /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
     private func withScriptedOwner(
-        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true),
+        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true), group: MultiThreadedEventLoopGroup = .singleton,
         answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
-        _ body: (Cache<Int, Int>, ScriptedPeer) async throws -> Void
+        _ body: (CachePeer, Cache<Int, Int>, ScriptedPeer) async throws -> Void
     ) async throws {
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
-            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
+            try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
-                try await body(cache, owner)
+                try await body(peer, cache, owner)
             }
         }
     }
@@ -77,7 +79,7 @@ import Testing
                 connection.respond(refusal)
             }
             return true
-        } _: { cache, owner in
+        } _: { _, cache, owner in
             let error = await #expect(throws: PeerCacheError.self) { try await call.run(on: cache) }
             // A write is indeterminate if the deadline passes before its last refusal arrives.
             #expect(error?.code == .peerUnreachable || (call == .set && error?.code == .indeterminate))
@@ -102,7 +104,7 @@ import Testing
                 }
             }
             return true
-        } _: { cache, owner in
+        } _: { _, cache, owner in
             await #expect(throws: PeerCacheError.self) {
                 if batch == .getMany { _ = try await cache.getMany([1, 2]) } else { try await cache.setMany([1: 1, 2: 2]) }
             }
@@ -119,7 +121,7 @@ import Testing
             let isEarly = received.withLock { exchange(&$0, with: $0 + 1) } < width
             Self.respond(isEarly ? .ok : .notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(isEarly ? 700 : 200))
             return true
-        } _: { cache, owner in
+        } _: { _, cache, owner in
             let values = Dictionary(uniqueKeysWithValues: (0...width).map { ($0, $0) })
             await #expect(throws: PeerCacheError.self) { try await cache.setMany(values) }
             try await eventually("the owner has received a request") { owner.count(of: .set) > 0 }
@@ -127,31 +129,21 @@ import Testing
         }
     }
 
-    @Test func writeOfKeyThatLostItsLockKeepsTheDeadlineOfTheTransaction() async throws {
-        let reply = LockReply(valueBytesMax: 1000, looks: [Look(found: nil, guardStamp: .zero)]).encoded()
-        try await withScriptedOwner { request, connection, peer in
-            switch request.kind {
-            case .lock:
-                var response = WireResponse(id: request.id, status: .ok)
-                reply.withUnsafeReadableBytes { bytes in
-                    response.value = bytes
-                    connection.respond(response)
-                }
-            case .change, .look: Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
-            default: return false
+    @Test func batchesOfSetManyShareOneDeadline() async throws {
+        try await withScriptedOwner { request, connection, _ in
+            guard request.kind == .setMany else { return false }
+            let id = request.id
+            Task {
+                try await Task.sleep(for: .milliseconds(700))
+                Self.respond(to: id, on: connection, with: ByteBuffer(repeating: 0, count: 2))
             }
             return true
-        } _: { cache, owner in
-            let key = 1.keyBytes, change = ByteCache.Change.store(ByteBuffer(string: "1"), ttl: nil)
-            let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
-            let locked = try #require(
-                try await LockedKeys([cache.core.key(key)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline))
-            // This leaves 300 ms of the `requestTimeout` that follows the deadline of the locks.
-            try await Task.sleep(for: .nanoseconds(deadline + 700_000_000 - ClusterClock.monotonicNanoseconds))
-            #expect(try await !locked.writeIfLocked(change, to: key))
-            try await expectError(.peerUnreachable) { try await locked.writeWithoutLock(change, to: key) }
-            try await eventually("the owner has received the second attempt") { owner.count(of: .look) > 0 }
-            #expect(owner.count(of: .look) == 1, "the first attempt left no time for a retry")
+        } _: { _, cache, owner in
+            // Two of these values fit into one request. The owner acknowledges single writes at once.
+            let value = ByteBuffer(repeating: 0, count: 60_000)
+            try? await cache.core.writeMany((0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil)
+            try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
+            #expect(owner.count(of: .setMany) <= 2, "only two round trips of 700 ms can start within one second")
         }
     }
 
@@ -160,10 +152,93 @@ import Testing
             guard request.kind == call.request else { return false }
             Task { Self.changePlacement(at: peer) }
             return true
-        } _: { cache, owner in
+        } _: { _, cache, owner in
             try await expectError(call == .set ? .indeterminate : .peerUnreachable) { try await call.run(on: cache) }
             try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
             #expect(owner.count(of: call.request) == 1, "the first request used up the deadline")
+        }
+    }
+
+    // MARK: Transactions
+
+    private static func respond(to id: UInt64, on connection: PeerConnection, with value: ByteBuffer) {
+        var response = WireResponse(id: id, status: .ok)
+        value.withUnsafeReadableBytes { bytes in
+            response.value = bytes
+            connection.respond(response)
+        }
+    }
+
+    private static func grantLock(to id: UInt64, on connection: PeerConnection, found: Found? = nil) {
+        respond(to: id, on: connection, with: LockReply(valueBytesMax: 1 << 20, looks: [Look(found: found, guardStamp: .zero)]).encoded())
+    }
+
+    /// Locks key 1, and returns when `elapsed` of the `requestTimeout` that follows the deadline of the lock has passed.
+    private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
+        let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
+        let locked = try await LockedKeys([cache.core.key(1.keyBytes)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline)
+        try await Task.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
+        return try #require(locked)
+    }
+
+    private func expectBothAttemptsToFail(_ locked: LockedKeys) async throws {
+        let change = ByteCache.Change.store(ByteBuffer(string: "1"), ttl: nil)
+        #expect(try await !locked.writeIfLocked(change, to: 1.keyBytes))
+        try await expectError(.peerUnreachable) { try await locked.writeWithoutLock(change, to: 1.keyBytes) }
+    }
+
+    @Test func writeAfterLostLockKeepsTheDeadlineOfTheTransaction() async throws {
+        try await withScriptedOwner { request, connection, peer in
+            switch request.kind {
+            case .lock: Self.grantLock(to: request.id, on: connection)
+            case .change, .look: Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
+            default: return false
+            }
+            return true
+        } _: { _, cache, owner in
+            try await expectBothAttemptsToFail(try await lock(cache, thenSpend: .milliseconds(700)))
+            try await eventually("the owner has received the second attempt") { owner.count(of: .look) > 0 }
+            #expect(owner.count(of: .look) == 1, "the first attempt left no time for a retry")
+        }
+    }
+
+    /// Otherwise each key of a large transaction would wait for its own attempts.
+    @Test func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
+        defer { group.shutdownGracefully { _ in } }
+        try await withScriptedOwner(group: group) { request, connection, _ in
+            if request.kind == .inspect { stall.wait() }
+            if request.kind == .lock { Self.grantLock(to: request.id, on: connection) }
+            return request.kind == .lock
+        } _: { _, cache, owner in
+            let locked = try await lock(cache, thenSpend: .seconds(1)), patience = Patience(.seconds(60))
+            do {
+                defer { stall.signal() }
+                // This call returns when the connection has declared the owner unresponsive.
+                _ = await cache.core.call(owner.id, .inspect, patience: patience, leavesSilent: true)
+                try await expectBothAttemptsToFail(locked)
+            }
+            _ = await cache.core.call(owner.id, .readClock, patience: patience)
+            #expect(owner.count(of: .change) + owner.count(of: .look) == 0)
+        }
+    }
+
+    /// A lock first completes a pending removal of its key, and fetches a large value with a request of its own.
+    @Test(arguments: [RequestKind.remove, .get]) func stepsOfLockingKeepTheDeadlineOfTheLock(step: RequestKind) async throws {
+        let large = Found(bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)
+        let shortestTimeout = Lock(UInt32.max)
+        try await withScriptedOwner { request, connection, _ in
+            if request.kind == step { shortestTimeout.withLock { $0 = min($0, request.deadlineMilliseconds) } }
+            if request.kind == .lock { Self.grantLock(to: request.id, on: connection, found: large) }
+            return request.kind == .lock || request.kind == step
+        } _: { peer, cache, _ in
+            let core = cache.core, key = 1.keyBytes
+            if step == .remove { core.peer.pendingRemovals.remember(.key(HeldKey(core.key(key), of: core))) }
+            try await eventually("a request has less time than requestTimeout") {
+                let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
+                _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)
+                return shortestTimeout.withLock { $0 } <= 500
+            }
         }
     }
 }

@@ -58,7 +58,9 @@ import Testing
         try await withOwner(ackedBy: acks) { owner, cache, key in
             let core = cache.core, first = Stamp(clock: core.peer.clock.mint(above: 0), origin: 0), content = try value("v")
             func send(_ kind: RequestKind, _ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
-                try await core.send(kind, content, of: core.key(key.keyBytes), stamp: begun, to: owner.core.me, patience: .seconds(20)) {
+                try await core.send(
+                    kind, content, of: core.key(key.keyBytes), stamp: begun, to: owner.core.me, patience: Patience(.seconds(20))
+                ) {
                     // Without a deadline, only the fence can reject the attempt.
                     ($0.guardStamp, $0.deadlineMilliseconds) = (fence, 0)
                 }.get().status

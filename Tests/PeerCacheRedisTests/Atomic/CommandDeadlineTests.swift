@@ -3,8 +3,8 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// A command has one timeout for its locks, however many steps it needs to get them.
-@Suite struct LockDeadlineTests {
+/// A command's timeout is not renewed, however many steps the command needs.
+@Suite struct CommandDeadlineTests {
     private let store = MemoryStore(isOwner: false)
     private let server: RedisServer
 
@@ -29,5 +29,28 @@ import Testing
     @Test func validationOfReadsSpendsTheTimeout() async throws {
         try await withMemoryPort(server) { try await $0.expect("EXISTS contended other", .integer(0)) }
         try expectLastRequest(keyCount: 2, sharesTimeoutFrom: try #require(store.conflicts.withLock { $0.first }))
+    }
+
+    @Test func queuedChangeSpendsItsTimeoutWhileItWaits() async throws {
+        let queue = ChangeQueue()
+        @Sendable func change() async throws { _ = try await queue.change(Array("slow".utf8), in: store, ServerLimits()) { _ in [.ok] } }
+        try await eventually("a change starts long after its timeout began") {
+            async let other: Void = change()
+            try await change()
+            try await other
+            return store.operations.withLock { $0.contains { $0.time - ($0.timeoutStart ?? $0.time) > 25_000_000 } }
+        }
+    }
+
+    @Test func pipelinedReadsKeepTheTimeoutOfTheirFailedBatch() async throws {
+        try await withMemoryPort(server) { client in
+            try await eventually("a batch fails and its keys are read individually under the same timeout") {
+                store.operations.withLock { $0 = [] }
+                try await client.send("GET a\r\nGET broken\r\n")
+                for _ in 0..<2 { try await client.expectReply(.null) }
+                let starts = store.operations.withLock { $0.map(\.timeoutStart) }
+                return starts.count == 3 && starts.allSatisfy { $0 != nil && $0 == starts[0] }
+            }
+        }
     }
 }
