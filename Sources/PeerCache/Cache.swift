@@ -216,7 +216,7 @@ extension Cache {
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.get, since: began) }
-        do { return try await findUncounted(bytes) } catch { throw core.failed(error) }
+        do { return try await findUncounted(bytes, began: began) } catch { throw core.failed(error) }
     }
 
     @usableFromInline
@@ -231,12 +231,14 @@ extension Cache {
     }
 
     /// As ``find(_:)`` for one key of many.
-    func findUncounted(_ bytes: [UInt8]) async throws -> Value? {
+    /// - Parameter began: The monotonic time at which the read began.
+    func findUncounted(_ bytes: [UInt8], began: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
         try await core.prepare(bytes)
-        let key = core.key(bytes), token = core.nearToken(key.hash), deadline = core.readDeadline(keyCount: 1)
+        let key = core.key(bytes), token = core.nearToken(key.hash)
         guard let found = try await core.read(key) else { return nil }
         if let value = value(of: found, key, token: token) { return value }
         // Stored bytes that cannot be decoded are a miss: drop them, load again.
+        let deadline = core.loader == nil ? began + core.peer.callTimeout : .max
         let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: found, key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }

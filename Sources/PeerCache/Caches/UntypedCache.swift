@@ -258,7 +258,7 @@ extension UntypedCache {
 
     /// Writes a value. One that is too long is refused, and an older one goes: it would be read as if it were current.
     func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> Written {
-        let deadline = peer.makeDeadline().nanoseconds
+        let deadline = ClusterClock.monotonicNanoseconds + peer.callTimeout
         do {
             try checkSize(value)
             counters.add(.sets)
