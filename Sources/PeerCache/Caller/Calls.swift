@@ -179,6 +179,7 @@ extension UntypedCache {
 extension LocalPeer {
     /// Calls a peer within `patience`. `encode` gets the request id and the deadline in milliseconds.
     /// - Parameter leavesSilent: a read that others can answer does not wait for a peer that is known not to answer.
+    ///   Neither does any request after the deadline of its call.
     func call(
         _ other: PeerID, patience: Patience, large: ByteBuffer? = nil, mustSend: Bool = false, isLeft: (@Sendable () -> Bool)? = nil,
         leavesSilent: Bool = false, _ encode: (UInt64, UInt32, inout OutboundFrames) -> Void

@@ -57,9 +57,12 @@ extension ByteCache {
         await Deadline.limit(to: core.readDeadline(keyCount: keyCount), body)
     }
 
-    /// Runs the operations of a command under the deadline that it got at the monotonic time `arrival`.
-    package func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async rethrows -> Result {
-        try await Deadline.limit(to: arrival + core.peer.callTimeout, body)
+    /// The time that a command on one key may take, in nanoseconds.
+    package var callTimeout: Int64 { core.peer.callTimeout }
+
+    /// Runs the operations of a command under its deadline, which is a monotonic time.
+    package func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async rethrows -> Result {
+        try await Deadline.limit(to: deadline, body)
     }
 
     /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.

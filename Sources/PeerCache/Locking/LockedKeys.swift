@@ -233,7 +233,7 @@ package struct LockedKeys: Sendable {
     // MARK: Writing
 
     /// The deadline that all writes of the transaction share, including the second attempts after a lost lock.
-    private var writeDeadline: Int64 { lock.deadline + peer.callTimeout }
+    private var writeDeadline: Int64 { lock.deadline + max(peer.callTimeout, KeyLock.graceNanoseconds) }
 
     /// Writes a locked key and releases its lock.
     /// - Parameter isOverwrite: whether the new value is independent of the old one.

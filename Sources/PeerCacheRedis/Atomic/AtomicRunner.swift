@@ -11,6 +11,8 @@ struct AtomicRunner {
 
     /// The keys that a script may use without declaring them. Each costs another run.
     private static let undeclaredKeysMax = 256
+    /// The time that each of these runs adds to the timeout, in nanoseconds.
+    private static let rerunNanoseconds: Int64 = 20_000_000
     private static let concurrentWritesMax = 64
 
     private let command: AtomicCommand
@@ -26,7 +28,11 @@ struct AtomicRunner {
     private func run() async -> Reply {
         var keys = Set(command.keys.filter { $0.bytes.count <= server.limits.keyBytesMax })
         keys.formUnion(command.watched?.keys ?? [])
-        for _ in 0...Self.undeclaredKeysMax {
+        for rerun in 0...Int64(Self.undeclaredKeysMax) {
+            let timeout = ServerLimits.lockTimeoutNanoseconds + rerun * Self.rerunNanoseconds
+            if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
+                return .error("TRYAGAIN the script timed out locking keys that are not in KEYS. Nothing was written")
+            }
             do {
                 guard let key = keys.first else { return try evaluate([:]).reply }
                 let needsNoLock = keys.count == 1 && command.watched == nil && !server.store(key.database).isStrict

@@ -12,10 +12,12 @@ struct ServerLimits: Sendable {
     /// Of commands that have arrived in part, of all clients together, without the first 64 KiB of each.
     var inputBytesMax = 64 << 20
 
+    static let lockTimeoutNanoseconds: Int64 = 2_000_000_000
+
     /// The monotonic time at which a command gives up waiting for the locks of its keys. It always gets time for one attempt.
     /// - Parameter start: The monotonic time at which the command's timeout began.
     func lockDeadline(keyCount: Int, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
-        max(start + 2_000_000_000, ClusterClock.monotonicNanoseconds + 250_000_000) + Int64(keyCount) * 500_000
+        max(start + Self.lockTimeoutNanoseconds, ClusterClock.monotonicNanoseconds + 250_000_000) + Int64(keyCount) * 500_000
     }
 
     /// The limits for a key whose owner may accept only shorter values than this peer.

@@ -81,8 +81,10 @@ final class CacheStore: KeyStore {
         await cache.withReadDeadline(keyCount: keyCount, body)
     }
 
-    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result {
-        try await cache.withDeadline(since: arrival, body)
+    var callTimeout: Int64 { cache.callTimeout }
+
+    func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result {
+        try await cache.withDeadline(deadline, body)
     }
 
     var now: Stamp { cache.now }

@@ -1,3 +1,4 @@
+internal import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
@@ -9,6 +10,8 @@ final class ChangeQueue: Sendable {
 
     private struct Waiting: Sendable {
         let body: Body
+        /// In monotonic nanoseconds.
+        let deadline: Int64
         let continuation: UnsafeContinuation<Turn, Never>
     }
     private enum Turn: Sendable {
@@ -33,11 +36,15 @@ final class ChangeQueue: Sendable {
     func change(
         _ key: [UInt8], in store: any KeyStore, _ limits: ServerLimits, isScript: Bool = false, _ body: @escaping Body
     ) async throws -> [Reply] {
-        let lane = Lane(key: key, isScript: isScript), arrival = ClusterClock.monotonicNanoseconds
+        let lane = Lane(key: key, isScript: isScript), deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
         let turn = await withUnsafeContinuation { (continuation: UnsafeContinuation<Turn, Never>) in
             let isFirst = waiting.withLock { waiting in
                 let isFirst = waiting[lane] == nil
-                if isFirst { waiting[lane] = [] } else { waiting[lane]?.append(Waiting(body: body, continuation: continuation)) }
+                if isFirst {
+                    waiting[lane] = []
+                } else {
+                    waiting[lane]?.append(Waiting(body: body, deadline: deadline, continuation: continuation))
+                }
                 return isFirst
             }
             if isFirst { continuation.resume(returning: .lead([])) }
@@ -55,13 +62,17 @@ final class ChangeQueue: Sendable {
                     return (state.change, replies)
                 }
                 // The leader has waited longest, so its deadline is the earliest.
-                let replies = try await store.withDeadline(since: arrival) { try await store.changeOrRemove(key, decide) }
+                let replies = try await store.withDeadline(deadline) { try await store.changeOrRemove(key, decide) }
                 for (other, replies) in zip(others, replies.dropFirst()) { other.continuation.resume(returning: .done(.success(replies))) }
                 others.removeFirst(replies.count - 1)
                 return replies[0]
             } catch {
-                for other in others { other.continuation.resume(returning: .done(.failure(error))) }
-                others = []
+                // If the leader ran out of time and wrote nothing, those that still have time try again.
+                let now = ClusterClock.monotonicNanoseconds, code = (error as? PeerCacheError)?.code
+                let mayRetry = now >= deadline && (code == .peerUnreachable || code == .overloaded)
+                let failed = mayRetry ? others.prefix { $0.deadline <= now } : others[...]
+                for other in failed { other.continuation.resume(returning: .done(.failure(error))) }
+                others.removeFirst(failed.count)
                 throw error
             }
         }

@@ -75,8 +75,10 @@ protocol KeyStore: Sendable {
     func removeAll() async throws
     /// Calls `decide` with what is held, again if that has changed meanwhile, and does what it says.
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result
-    /// Runs the operations of a command under the deadline that it got at the monotonic time `arrival`.
-    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result
+    /// The time that a command on one key may take, in nanoseconds.
+    var callTimeout: Int64 { get }
+    /// Runs the operations of a command under its deadline, which is a monotonic time.
+    func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result
     /// Cursors are below it.
     var cursorEnd: Int { get }
     /// Some of the keys; the next ones from `next` on, nil: there are no more. Begins with 0.
@@ -112,10 +114,6 @@ protocol KeyStore: Sendable {
 
 extension KeyStore {
     var unansweredReads: Int { 0 }
-
-    func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result { await body() }
-
-    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result { try await body() }
 
     /// As ``change(_:_:)``. A value that is too long for the key's owner, which may take less than this peer, removes the old one as it does here.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {

@@ -26,6 +26,18 @@ import Testing
         try expectLastRequest(keyCount: 3, sharesTimeoutFrom: requests[0].time)
     }
 
+    @Test func scriptGivesUpOnUndeclaredKeysAtItsDeadline() async throws {
+        let keys = (["contended"] + (0..<200).map(String.init)).map { DatabaseKey(Array($0.utf8), in: 0) }
+        let command = AtomicCommand(
+            keys: Array(keys.prefix(2)),
+            body: { space throws(AtomicCommand.Interruption) in
+                for key in keys { try space.update(key) { _ in } }
+                return .ok
+            })
+        #expect(await AtomicRunner.run(command, on: server).isError)
+        #expect(store.lockRequests.withLock { $0.count } <= 67, "each run takes 50 ms and adds only 20 ms to the two seconds")
+    }
+
     @Test func validationOfReadsSpendsTheTimeout() async throws {
         try await withMemoryPort(server) { try await $0.expect("EXISTS contended other", .integer(0)) }
         try expectLastRequest(keyCount: 2, sharesTimeoutFrom: try #require(store.conflicts.withLock { $0.first }))

@@ -31,18 +31,39 @@ import Testing
 
     @Test(arguments: ["SET k0 1", "INCR k0", "SETNX k0 1"]) func writeAtTheOwnerGivesUpOnALock(command: String) async throws {
         try await withPorts(1) { peers, ports in
-            let locked = try await lock(on: peers[0], within: .seconds(30))
             try await RespClient.connected(to: ports[0].address) { client in
+                try await client.expect("SET k0 5", .ok)
+                let locked = try await lock(on: peers[0], within: .seconds(30))
                 try await client.write(command)
                 #expect(try await client.text().hasPrefix("-TRYAGAIN"))
                 locked.release()
-                try await client.expect("GET k0", .null)
+                try await client.expect("GET k0", .string("5"))
             }
         }
     }
 
+    /// The first change times out alone. The others then run together, and the second one times out while the third still has time.
+    @Test func queuedChangeOutlastsTheDeadlineOfAnEarlierOne() async throws {
+        try await eventually("the last change succeeds", seconds: 60) {
+            var isApplied = false
+            try await withPorts(1) { peers, _ in
+                let store = CacheStore(cache: ByteCache(peers[0], "zero")), queue = ChangeQueue(), key = keys[0]
+                let locked = try await lock(on: peers[0], within: .seconds(30))
+                @Sendable func change(after delay: Duration) async -> Bool {
+                    try? await Task.sleep(for: delay)
+                    return (try? await queue.change(key, in: store, ServerLimits()) { _ in [.ok] }) != nil
+                }
+                async let first = change(after: .zero), second = change(after: .milliseconds(100)), last = change(after: .seconds(1.5))
+                let errors = await [first, second].count { !$0 }
+                locked.release()
+                isApplied = await last && errors == 2
+            }
+            return isApplied
+        }
+    }
+
     @Test func expiredLockCannotOverwriteALaterWrite() async throws {
-        try await withPorts(2) { peers, ports in
+        try await withPorts(2, configure: { $0.requestTimeout = .seconds(20) }) { peers, ports in
             let stalled = try await lock(on: peers[0], within: .seconds(1))
             try await RespClient.connected(to: ports[1].address) { client in
                 // Each read waits until the lease has ended.

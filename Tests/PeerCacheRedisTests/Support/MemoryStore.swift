@@ -110,8 +110,10 @@ final class MemoryStore: KeyStore {
         await Self.$timeoutStart.withValue(ClusterClock.monotonicNanoseconds, operation: body)
     }
 
-    func withDeadline<Result>(since arrival: Int64, _ body: () async throws -> Result) async throws -> Result {
-        try await Self.$timeoutStart.withValue(arrival, operation: body)
+    let callTimeout: Int64 = 2_000_000_000
+
+    func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result {
+        try await Self.$timeoutStart.withValue(deadline - callTimeout, operation: body)
     }
 
     /// The monotonic time and the deadline of each call of `lock`.

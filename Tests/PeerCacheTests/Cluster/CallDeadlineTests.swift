@@ -129,9 +129,18 @@ import Testing
         }
     }
 
+    @Test func largeValuesGetMoreTime() async throws {
+        try await runAlone(testConfiguration()) { peer in
+            let now = ClusterClock.monotonicNanoseconds
+            #expect(peer.core.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + 3 * peer.core.callTimeout)
+        }
+    }
+
     @Test func batchesOfSetManyShareOneDeadline() async throws {
+        let timeouts = Lock<[UInt32]>([])
         try await withScriptedOwner { request, connection, _ in
             guard request.kind == .setMany else { return false }
+            timeouts.withLock { $0.append(request.deadlineMilliseconds) }
             let id = request.id
             Task {
                 try await Task.sleep(for: .milliseconds(700))
@@ -143,7 +152,7 @@ import Testing
             let value = ByteBuffer(repeating: 0, count: 60_000)
             try? await cache.core.writeMany((0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil)
             try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
-            #expect(owner.count(of: .setMany) <= 2, "only two round trips of 700 ms can start within one second")
+            #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch has used 700 ms of the second")
         }
     }
 
@@ -173,7 +182,7 @@ import Testing
         respond(to: id, on: connection, with: LockReply(valueBytesMax: 1 << 20, looks: [Look(found: found, guardStamp: .zero)]).encoded())
     }
 
-    /// Locks key 1, and returns when `elapsed` of the `requestTimeout` that follows the deadline of the lock has passed.
+    /// Locks key 1, and sleeps until `elapsed` after the lock's deadline.
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
         let locked = try await LockedKeys([cache.core.key(1.keyBytes)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline)
@@ -196,7 +205,7 @@ import Testing
             }
             return true
         } _: { _, cache, owner in
-            try await expectBothAttemptsToFail(try await lock(cache, thenSpend: .milliseconds(700)))
+            try await expectBothAttemptsToFail(try await lock(cache, thenSpend: .milliseconds(1700)))
             try await eventually("the owner has received the second attempt") { owner.count(of: .look) > 0 }
             #expect(owner.count(of: .look) == 1, "the first attempt left no time for a retry")
         }
@@ -211,7 +220,7 @@ import Testing
             if request.kind == .lock { Self.grantLock(to: request.id, on: connection) }
             return request.kind == .lock
         } _: { _, cache, owner in
-            let locked = try await lock(cache, thenSpend: .seconds(1)), patience = Patience(.seconds(60))
+            let locked = try await lock(cache, thenSpend: .seconds(2)), patience = Patience(.seconds(60))
             do {
                 defer { stall.signal() }
                 // This call returns when the connection has declared the owner unresponsive.
