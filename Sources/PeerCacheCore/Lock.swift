@@ -1,9 +1,9 @@
 #if canImport(Glibc)
-package import Glibc
+public import Glibc
 #elseif canImport(Musl)
-package import Musl
+public import Musl
 #elseif canImport(Darwin)
-package import Darwin
+public import Darwin
 #endif
 
 /// A value behind a pthread mutex, used like `Synchronization.Mutex`.
@@ -12,6 +12,8 @@ package import Darwin
 /// checks. It is also no slower uncontended.
 ///
 /// `@unchecked Sendable` is safe: the value is touched only under the mutex, whose address never changes.
+// Without `@usableFromInline`, other modules cannot inline `withLock` and call its generic form.
+@usableFromInline
 package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
     @usableFromInline let mutex: UnsafeMutablePointer<pthread_mutex_t>
     @usableFromInline let value: UnsafeMutablePointer<Value>
