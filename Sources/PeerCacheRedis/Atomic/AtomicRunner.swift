@@ -6,7 +6,7 @@ internal import PeerCacheTransport
 ///
 /// A command on one key is a compare-and-set at the key's owner, unless the cache is strict. Any other command locks its keys, runs, and
 /// writes.
-struct AtomicRunner {
+final class AtomicRunner: Sendable {
     private typealias Interruption = AtomicCommand.Interruption
 
     /// The keys that a script may use without declaring them. Each costs another run.
@@ -17,8 +17,10 @@ struct AtomicRunner {
 
     private let command: AtomicCommand
     private let server: RedisServer
-    /// The runs of a script that finds undeclared keys share one timeout, which begins at this monotonic time.
-    private let start = ClusterClock.monotonicNanoseconds
+    /// How long the runs of a script have computed, in nanoseconds. Scripts have their own limit for that.
+    private let scriptTime = Lock<Int64>(0)
+
+    private init(command: AtomicCommand, server: RedisServer) { (self.command, self.server) = (command, server) }
 
     static func run(_ command: AtomicCommand, on server: RedisServer) async -> Reply {
         let runner = AtomicRunner(command: command, server: server)
@@ -28,15 +30,18 @@ struct AtomicRunner {
     private func run() async -> Reply {
         var keys = Set(command.keys.filter { $0.bytes.count <= server.limits.keyBytesMax })
         keys.formUnion(command.watched?.keys ?? [])
+        let began = ClusterClock.monotonicNanoseconds
         for rerun in 0...Int64(Self.undeclaredKeysMax) {
-            let timeout = ServerLimits.lockTimeoutNanoseconds + rerun * Self.rerunNanoseconds
+            // The runs of a script that finds undeclared keys share one lock timeout.
+            let start = began + rerun * Self.rerunNanoseconds + scriptTime.withLock { $0 }
+            let timeout = ServerLimits.lockTimeoutNanoseconds + Int64(keys.count) * ServerLimits.lockTimeoutNanosecondsPerKey
             if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
                 return .error("TRYAGAIN the script timed out locking keys that are not in KEYS. Nothing was written")
             }
             do {
                 guard let key = keys.first else { return try evaluate([:]).reply }
                 let needsNoLock = keys.count == 1 && command.watched == nil && !server.store(key.database).isStrict
-                return needsNoLock ? try await compareAndSet(key) : try await runLocked(keys)
+                return needsNoLock ? try await compareAndSet(key) : try await runLocked(keys, since: start)
             } catch Interruption.missing(let key) {
                 keys.insert(key)
             } catch Interruption.aborted(let reply) {
@@ -48,6 +53,9 @@ struct AtomicRunner {
 
     private func evaluate(_ states: [DatabaseKey: KeyState]) throws(Interruption) -> (reply: Reply, space: KeySpace) {
         var space = KeySpace(states, server.limits)
+        guard command.runsScript else { return (try command.body(&space), space) }
+        let start = ClusterClock.monotonicNanoseconds
+        defer { scriptTime.withLock { $0 += ClusterClock.monotonicNanoseconds - start } }
         return (try command.body(&space), space)
     }
 
@@ -56,7 +64,7 @@ struct AtomicRunner {
     private func compareAndSet(_ key: DatabaseKey) async throws -> Reply {
         let database = server.databases[key.database], interruption = Lock(Interruption.aborted(.null))
         let replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript) {
-            state in
+            [self] state in
             do throws(Interruption) {
                 let (reply, space) = try evaluate([key: state])
                 state = space.states[key] ?? state
@@ -72,7 +80,7 @@ struct AtomicRunner {
 
     // MARK: Several keys
 
-    private func runLocked(_ keys: Set<DatabaseKey>) async throws -> Reply {
+    private func runLocked(_ keys: Set<DatabaseKey>, since start: Int64) async throws -> Reply {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
         // Ports may number their databases differently, so the lock order goes by the names of the caches. Strict caches come first, because

@@ -13,11 +13,14 @@ struct ServerLimits: Sendable {
     var inputBytesMax = 64 << 20
 
     static let lockTimeoutNanoseconds: Int64 = 2_000_000_000
+    /// The time that each key adds to the lock timeout.
+    static let lockTimeoutNanosecondsPerKey: Int64 = 500_000
 
     /// The monotonic time at which a command gives up waiting for the locks of its keys. It always gets time for one attempt.
     /// - Parameter start: The monotonic time at which the command's timeout began.
     func lockDeadline(keyCount: Int, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
-        max(start + Self.lockTimeoutNanoseconds, ClusterClock.monotonicNanoseconds + 250_000_000) + Int64(keyCount) * 500_000
+        max(start + Self.lockTimeoutNanoseconds, ClusterClock.monotonicNanoseconds + 250_000_000)
+            + Int64(keyCount) * Self.lockTimeoutNanosecondsPerKey
     }
 
     /// The limits for a key whose owner may accept only shorter values than this peer.
