@@ -134,7 +134,7 @@ extension UntypedCache {
 
 extension LocalPeer {
     /// How long a removal is remembered, in milliseconds: copies that missed it are repaired before that.
-    static let tombstoneFor: UInt64 = 10 * 60 * 1000
+    static let tombstoneFor = ByteStore.tombstoneMilliseconds
 
     func tombstoneExpiry() -> Tick { Tick(milliseconds: clock.reading() >> 16 + Self.tombstoneFor) }
 

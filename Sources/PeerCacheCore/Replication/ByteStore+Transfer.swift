@@ -1,12 +1,15 @@
 /// Applies the pages of a transfer to the primary-backup caches.
 extension ByteStore {
+    /// How long a removal is remembered.
+    package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
+
     /// Applies a page that answers a ``ReplicaMachine/Question/pull(_:since:placement:)``.
     ///
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
-    ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key of such a
-    ///     cache, the later value wins, because it may have been loaded after an invalidation. In other caches the established group's
-    ///     entry wins, because the other value may have been derived from a false miss.
+    ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key, the
+    ///     diverged group's value is dropped, because it may have been derived from a false miss. In a reloadable cache it also
+    ///     invalidates an older established value, because it may have been loaded after an invalidation.
     package func apply(
         page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode], isReloadable: (CacheIndex) -> Bool,
         _ context: PageContext
@@ -63,11 +66,24 @@ extension ByteStore {
             if entry.kind != .tombstone {
                 if case .mergeRemovals = mode { continue }
                 if case .mergeDiverged(let since) = mode {
-                    guard entry.stamp.clock >= since, isReloadable(id.cache) || held(id, entry.key.bytes) == nil else { continue }
+                    guard entry.stamp.clock >= since else { continue }
+                    if let local = held(id, entry.key.bytes) {
+                        guard isReloadable(id.cache), local.stamp != entry.stamp else { continue }
+                        guard isVersioned(id.cache) else {
+                            invalidate(id, entry.key.bytes, through: entry.stamp, context)
+                            continue
+                        }
+                    }
                 }
             }
             takeIn(entry, id, context, &result)
         }
+    }
+
+    /// Settles a conflict between two groups in a reloadable cache. In a versioned cache, the source versions do that instead.
+    private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: PageContext) {
+        let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
+        _ = applyTombstone(id, key, stamp: stamp.successor, keep: keep, now: context.now)
     }
 
     // MARK: Invalidations in versioned caches
@@ -136,7 +152,11 @@ extension ByteStore {
                 case .replaceDiverged(let since): entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache))
                 case .merge, .mergeDiverged, .mergeRemovals: true
                 }
-            if !isKept { discard(entry) }
+            if !isKept {
+                discard(entry)
+            } else if mode.isDiverged, isListed, !isVersioned(cache) {
+                entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, context) }
+            }
         }
         return tombstones
     }

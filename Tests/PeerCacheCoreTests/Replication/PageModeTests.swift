@@ -172,12 +172,20 @@ import Testing
     }
 
     @Test(arguments: [false, true], [false, true])
-    func divergedValueReplacesEstablishedOneOnlyInReloadableCache(establishedIsLocal: Bool, isReloadable: Bool) throws {
+    func divergedValueNeverReplacesEstablishedOne(establishedIsLocal: Bool, isReloadable: Bool) throws {
         let entry = try mergeGroups(establishedIsLocal: establishedIsLocal, isReloadable: isReloadable) { established, diverged in
             established.apply(key, stamp(5))
             diverged.apply(key, stamp(20))
         }
-        #expect(entry?.stamp == stamp(isReloadable ? 20 : 5))
+        if isReloadable { #expect(entry?.isTombstone == true) } else { #expect(entry?.stamp == stamp(5)) }
+    }
+
+    @Test(arguments: [false, true]) func earlierDivergedValueDoesNotInvalidateEstablishedOne(establishedIsLocal: Bool) throws {
+        let entry = try mergeGroups(establishedIsLocal: establishedIsLocal, isReloadable: true) { established, diverged in
+            diverged.apply(key, stamp(20))
+            established.apply(key, stamp(30))
+        }
+        #expect(entry?.stamp == stamp(30) && entry?.isTombstone == false)
     }
 
     @Test(arguments: [false, true]) func divergedRemovalCarriesOver(establishedIsLocal: Bool) throws {
