@@ -75,21 +75,21 @@ package struct ByteCache: Sendable {
     /// The value of a key. Loads it if its owner has a loader.
     package func get(_ key: [UInt8]) async throws -> Held? {
         try await measured(.get) { core in
-            try await core.prepare(key)
+            let deadline = try await core.prepare(key)
             if core.updateQueue.hasLocks { await core.updateQueue.waitToRead(key) }
-            return try await core.read(core.key(key)).map(Held.init)
+            return try await Deadline.limit(to: loads ? .max : deadline) { try await core.read(core.key(key)) }.map(Held.init)
         }
     }
 
     /// The values of many keys, in their order; nil: it has none. One request for each owner and 1,024 keys.
     package func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await measured(.getMany) { core in
+            let deadline = core.readDeadline(keyCount: keys.count)
             for key in keys { try await core.prepare(key) }
             if core.updateQueue.hasLocks { for key in keys { await core.updateQueue.waitToRead(key) } }
             var list = KeyList(count: keys.count, core.secret)
             let places = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             var values = [ByteBuffer?](repeating: nil, count: list.count), open: [Int] = []
-            let deadline = core.readDeadline(keyCount: list.count)
             let answers = try await Deadline.limit(to: deadline) { try await core.readMany(list) }
             for (place, answer) in answers.enumerated() {
                 switch answer {
@@ -114,8 +114,7 @@ package struct ByteCache: Sendable {
     package func keys(from cursor: Int = 0) async throws -> (keys: [[UInt8]], next: Int?) {
         let core = core
         do {
-            try await core.prepare()
-            return try await core.keys(from: cursor)
+            return try await Deadline.limit(to: core.prepare()) { try await core.keys(from: cursor) }
         } catch { throw core.failed(error) }
     }
 
@@ -135,20 +134,21 @@ package struct ByteCache: Sendable {
     /// - Parameter ttl: nil: that of this handle's options.
     package func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty) async throws {
         try await measured(.set) { core in
-            try await core.prepare(key)
-            _ = try await core.set(value, ttl: life(ttl), tags: tags, under: core.key(key))
+            let deadline = try await core.prepare(key)
+            _ = try await Deadline.limit(to: deadline) { try await core.set(value, ttl: life(ttl), tags: tags, under: core.key(key)) }
         }
     }
 
     /// Stores values under their keys: one request for each owner. Of several values for one key the last one counts.
     package func setMany(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async throws {
         try await measured(.set) { core in
+            let start = ClusterClock.monotonicNanoseconds
             var seen: Set<[UInt8]> = [], pairs: [UntypedCache.Pair] = []
             for (key, value) in values.reversed() where seen.insert(key).inserted {
                 try await core.prepare(key)
                 pairs.append(UntypedCache.Pair(key: core.key(key), value: value))
             }
-            try await core.writeMany(pairs, ttl: life(ttl))
+            try await core.writeMany(pairs, ttl: life(ttl), since: start)
         }
     }
 
@@ -157,8 +157,10 @@ package struct ByteCache: Sendable {
     package func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
         do {
             return try await measured(.set) { core in
+                let start = ClusterClock.monotonicNanoseconds
                 for (key, _) in values { try await core.prepare(key) }
-                return await core.writeEach(values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }, ttl: life(ttl))
+                let pairs = values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }
+                return await core.writeEach(pairs, ttl: life(ttl), since: start)
             }
         } catch { return values.map { _ in error } }
     }
@@ -176,17 +178,16 @@ package struct ByteCache: Sendable {
 
     package func remove(_ key: [UInt8]) async throws {
         try await measured(.remove) { core in
-            try await core.prepare(key)
-            _ = try await core.remove(core.key(key))
+            _ = try await Deadline.limit(to: core.prepare(key)) { try await core.remove(core.key(key)) }
         }
     }
 
     /// Empties the cache on all peers.
     package func removeAll() async throws {
-        let core = core
+        let core = core, deadline = core.peer.removalDeadline
         do {
             try await core.prepare()
-            try await core.removeAll()
+            try await core.removeAll(until: deadline)
         } catch { throw core.failed(error) }
     }
 

@@ -25,8 +25,7 @@ extension Cache {
     ///   `CancellationError`.
     public func keys(from cursor: Int = 0) async throws -> (keys: [Key], next: Int?) {
         do {
-            try await core.prepare()
-            let page = try await core.keys(from: cursor)
+            let page = try await Deadline.limit(to: core.prepare()) { try await core.keys(from: cursor) }
             return (page.keys.compactMap { $0.withUnsafeBytes { Key(keyBytes: $0) } }, page.next)
         } catch { throw core.failed(error) }
     }

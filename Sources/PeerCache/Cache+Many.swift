@@ -68,8 +68,8 @@ extension Cache {
     @usableFromInline
     func findMany(_ keys: KeyList) async throws -> (answers: [ManyAnswer], deadline: Int64) {
         do {
-            try await core.prepare()
             let deadline = core.readDeadline(keyCount: keys.count)
+            try await core.prepare()
             return (try await Deadline.limit(to: deadline) { try await core.readMany(keys) }, deadline)
         } catch { throw core.failed(error) }
     }
@@ -131,7 +131,7 @@ extension Cache {
                 do { encoded = try codec.encode(value) } catch { throw encodingFailed(error) }
                 pairs.append(UntypedCache.Pair(key: core.key(bytes), value: encoded))
             }
-            try await core.writeMany(pairs, ttl: ttl ?? core.options.ttl, jitter: ttl == nil ? core.jitter : .none)
+            try await core.writeMany(pairs, ttl: ttl ?? core.options.ttl, jitter: ttl == nil ? core.jitter : .none, since: began)
         } catch { throw core.failed(error) }
     }
 
@@ -143,7 +143,7 @@ extension Cache {
             try checkVersion(nil)
             var pairs: [UntypedCache.Pair] = []
             for key in keys { pairs.append(UntypedCache.Pair(key: core.key(try await prepare(key)), value: nil)) }
-            try await core.writeMany(pairs, ttl: nil)
+            try await core.writeMany(pairs, ttl: nil, since: began)
         } catch { throw core.failed(error) }
     }
 }

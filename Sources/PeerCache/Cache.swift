@@ -87,13 +87,13 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     }
 
     func write(_ key: Key, _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
-        let bytes = try await prepare(key)
+        let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
         let encoded: ByteBuffer
         do { encoded = try codec.encode(value) } catch {
             throw encodingFailed(error)
         }
         let key = core.key(bytes), token = core.nearToken(key.hash), ttl = core.ttl(ttl, key.hash)
-        let written = try await core.set(encoded, ttl: ttl, tags: tags, under: key)
+        let written = try await Deadline.limit(to: deadline) { try await core.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable else { return }
         let left = core.peer.millisecondsLeft(of: ttl, since: written.stamp)
         keepNear(NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: left, tags: tags, token: token, isWrite: true)
@@ -122,8 +122,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         defer { core.metrics.operations.record(.remove, since: began) }
         do {
             try checkVersion(version)
-            let bytes = try await prepare(key)
-            _ = try await core.remove(core.key(bytes), version: version)
+            let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
+            _ = try await Deadline.limit(to: deadline) { try await core.remove(core.key(bytes), version: version) }
         } catch { throw core.failed(error) }
     }
 
@@ -157,8 +157,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown`; `CancellationError`.
     public func explain(_ key: Key) async throws -> KeyExplanation {
         do {
-            let bytes = try await prepare(key)
-            return try await core.explain(core.key(bytes))
+            let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
+            return try await Deadline.limit(to: deadline) { try await core.explain(core.key(bytes)) }
         } catch { throw core.failed(error) }
     }
 }
@@ -224,18 +224,16 @@ extension Cache {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.get, since: began) }
         do {
-            try await core.prepare(bytes)
-            let key = core.key(bytes)
-            return try await core.readHeld(key).flatMap { value(of: $0, key, token: nil) }
+            let deadline = try await core.prepare(bytes), key = core.key(bytes)
+            return try await Deadline.limit(to: deadline) { try await core.readHeld(key) }.flatMap { value(of: $0, key, token: nil) }
         } catch { throw core.failed(error) }
     }
 
     /// As ``find(_:)`` for one key of many.
     /// - Parameter began: The monotonic time at which the read began.
     func findUncounted(_ bytes: [UInt8], began: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
-        try await core.prepare(bytes)
-        let key = core.key(bytes), token = core.nearToken(key.hash)
-        guard let found = try await core.read(key) else { return nil }
+        let limit = try await core.prepare(bytes), key = core.key(bytes), token = core.nearToken(key.hash)
+        guard let found = try await Deadline.limit(to: core.loader == nil ? limit : .max, { try await core.read(key) }) else { return nil }
         if let value = value(of: found, key, token: token) { return value }
         // Stored bytes that cannot be decoded are a miss: drop them, load again.
         let deadline = core.loader == nil ? began + core.peer.callTimeout : .max

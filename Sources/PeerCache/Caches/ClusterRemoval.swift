@@ -107,5 +107,5 @@ extension ClusterRemoval.Attempt {
 
 extension LocalPeer {
     /// The deadline of a removal that begins now, in monotonic nanoseconds.
-    var removalDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ requestPatience.nanoseconds }
+    var removalDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ callTimeout }
 }

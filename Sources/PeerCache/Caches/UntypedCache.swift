@@ -236,17 +236,27 @@ final class UntypedCache: Sendable {
 
 /// What an operation of the application needs before it begins.
 extension UntypedCache {
-    func prepare() async throws {
+    /// Waits until the peer has started. The wait spends the call's timeout.
+    ///
+    /// - Returns: The deadline for the rest of the call (``Deadline/limit(to:_:)``), or `.max` if there was no need to wait. A caller that
+    ///   has already computed its deadline ignores it.
+    @discardableResult
+    func prepare() async throws -> Int64 {
         if let failure { throw failure }
+        if peer.life.isRunning { return .max }
+        let deadline = peer.makeDeadline().nanoseconds
         try await peer.life.started()
+        return deadline
     }
 
-    func prepare(_ key: [UInt8]) async throws {
-        try await prepare()
+    @discardableResult
+    func prepare(_ key: [UInt8]) async throws -> Int64 {
+        let deadline = try await prepare()
         guard key.count <= WireLimits.keyBytesMax else {
             throw PeerCacheError(
                 .keyTooLong, "cache \"\(name)\": the key has \(key.count) bytes; the limit is \(WireLimits.keyBytesMax)")
         }
+        return deadline
     }
 
     func checkSize(_ value: ByteBuffer) throws {
@@ -284,12 +294,11 @@ extension UntypedCache {
         // By the application's own code: it is passed on as it is, and no failure of the cache.
         var thrown: (any Error)?
         do {
-            try await prepare(key)
+            var deadline = try await prepare(key)
             let key = self.key(key)
-            var deadline = Int64.max
             if peer.pendingRemovals.covers(key, of: self) {
-                deadline = peer.makeDeadline().nanoseconds
-                _ = try await remove(key)
+                deadline = min(deadline, peer.makeDeadline().nanoseconds)
+                _ = try await Deadline.limit(to: deadline) { try await remove(key) }
             }
             let fence = invalidationFence(for: key)
             func decideChecked(_ found: Found?) throws -> (Change, Result) {

@@ -21,7 +21,7 @@ struct Deadline: Sendable {
     ///
     /// - Parameter nanoseconds: A monotonic time, or `.max` if the operations have their own deadlines.
     static func limit<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
-        nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
+        nanoseconds != .max && nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
     }
 
     /// Runs the application's code, so that tasks that it starts do not inherit the limit.
@@ -71,13 +71,13 @@ extension LocalPeer {
 
     func makeDeadline(at nanoseconds: Int64) -> Deadline { Deadline(nanoseconds: nanoseconds, requestTimeout: requestPatience.nanoseconds) }
 
-    /// Returns the deadline of a call for many keys that begins now, in monotonic nanoseconds.
+    /// Returns the deadline of a call for many keys that began at `start`, in monotonic nanoseconds.
     ///
     /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another. A call that
     /// sends large values gets one for every 8 MiB if that is more.
-    func batchDeadline(keyCount: Int, byteCount: Int = 0) -> Int64 {
+    func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
-        return ClusterClock.monotonicNanoseconds + callTimeout * Int64(extraTimeouts + 1)
+        return start + callTimeout * Int64(extraTimeouts + 1)
     }
 }
 

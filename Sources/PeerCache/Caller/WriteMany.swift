@@ -15,9 +15,10 @@ extension UntypedCache {
     /// - Parameters:
     ///   - pairs: values only, or removals only.
     ///   - jitter: shortens the time to live of each.
+    ///   - start: The monotonic time at which the call began.
     /// - Throws: the first error; others may have been written.
-    func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none) async throws {
-        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
+    func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
+        let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
         do {
             _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter, until: deadline) }
         } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
@@ -25,8 +26,8 @@ extension UntypedCache {
 
     /// The same, and a pair that cannot be written leaves the others.
     /// - Returns: the errors, in the order of the pairs.
-    func writeEach(_ pairs: [Pair], ttl: Duration?) async -> [(any Error)?] {
-        let deadline = deadline(of: pairs), left = await sendMany(pairs, ttl: ttl, .none, until: deadline)
+    func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
+        let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, .none, until: deadline)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
             for one in left {
                 group.addTask {
@@ -51,8 +52,8 @@ extension UntypedCache {
         init(_ index: Int) { self.index = index }
     }
 
-    private func deadline(of pairs: [Pair]) -> Int64 {
-        peer.batchDeadline(keyCount: pairs.count, byteCount: pairs.reduce(0) { $0 + $1.byteCount })
+    private func deadline(of pairs: [Pair], since start: Int64) -> Int64 {
+        peer.batchDeadline(keyCount: pairs.count, byteCount: pairs.reduce(0) { $0 + $1.byteCount }, since: start)
     }
 
     private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async throws {

@@ -13,7 +13,7 @@ extension UntypedCache {
         let key = key(bytes)
         do {
             guard began < deadline else { throw CancellationError() }
-            try await prepare()
+            let deadline = min(deadline, try await prepare())
             noteInvalidation(of: key, at: try await Deadline.limit(to: deadline) { try await remove(key).stamp })
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
@@ -28,7 +28,7 @@ extension UntypedCache {
     /// - Parameter deadline: In monotonic nanoseconds.
     func invalidate(tags: [HashedTag], until deadline: Int64) async {
         guard failure == nil, !tags.isEmpty else { return }
-        try? await prepare()
+        _ = try? await prepare()
         // A peer that has not joined its cluster yet does not know whom to tell.
         if peer.life.speaksAsOwner, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
         // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.

@@ -88,6 +88,40 @@ import Testing
         }
     }
 
+    @Test(arguments: ["getIfPresent", "set", "setMany", "remove", "removeMany", "invalidate", "update", "keys"])
+    func waitForStartingPeerSpendsTheDeadline(call: String) async throws {
+        let firstTimeout = Lock<UInt32?>(nil)
+        try await withScriptedOwner { request, _, _ in
+            guard request.kind != .readClock, request.cache.count > 0 else { return false }
+            firstTimeout.withLock { $0 = $0 ?? request.deadlineMilliseconds }
+            return true
+        } _: { peer, cache, _ in
+            let life = peer.core.life
+            try await eventually("the peer has started") { life.isRunning }
+            life.found(false)
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                defer { group.cancelAll() }
+                group.addTask {
+                    switch call {
+                    case "getIfPresent": _ = try await cache.getIfPresent(1)
+                    case "set": try await cache.set(1, 1)
+                    case "setMany": try await cache.setMany([1: 1, 2: 2])
+                    case "remove": try await cache.remove(1)
+                    case "removeMany": try await cache.removeMany([1, 2])
+                    case "invalidate": await cache.invalidate(1)
+                    case "update": try await cache.update(1) { $0 = 1 }
+                    default: _ = try await cache.keys()
+                    }
+                }
+                try await eventually("the call waits") { if case .searching(_, _?) = life.now { true } else { false } }
+                try await Task.sleep(for: .milliseconds(400))
+                life.found(true)
+                try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
+                #expect(try #require(firstTimeout.withLock { $0 }) <= 600)
+            }
+        }
+    }
+
     @Test(arguments: [RequestKind.getMany, .setMany]) func leftoverKeysKeepTheDeadlineOfTheirBatch(batch: RequestKind) async throws {
         let single: RequestKind = batch == .getMany ? .get : .set
         try await withScriptedOwner { request, connection, peer in
@@ -150,7 +184,8 @@ import Testing
         } _: { _, cache, owner in
             // Two of these values fit into one request. The owner acknowledges single writes at once.
             let value = ByteBuffer(repeating: 0, count: 60_000)
-            try? await cache.core.writeMany((0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil)
+            try? await cache.core.writeMany(
+                (0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil, since: ClusterClock.monotonicNanoseconds)
             try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
             #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch has used 700 ms of the second")
         }
