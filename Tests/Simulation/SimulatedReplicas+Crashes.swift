@@ -14,10 +14,8 @@ extension SimulatedReplicas {
         let caller: Int
         let stamp: Stamp
         let leaseGeneration: UInt64
-        /// Confirmations that are still needed.
-        var left: Int
-        /// Holders that have not answered.
-        var others: Int
+        let isRequired: Bool
+        var confirmations: WriteConfirmations
     }
 
     struct Safety {
@@ -25,7 +23,6 @@ extension SimulatedReplicas {
         var journal = CallerJournal()
         /// Holders that are asked whether they have what was sent in a round; nil: no round waits.
         var asked: [Int]?
-        var isBehind = false
     }
 
     // MARK: Crashes
@@ -44,11 +41,15 @@ extension SimulatedReplicas {
     // MARK: Confirmations
 
     /// - Parameter stamp: of the attempt: a write that was not answered is sent again, to another owner.
-    mutating func copied(_ id: OperationID, _ stamp: Stamp, to owner: Int) {
+    mutating func copied(
+        _ id: OperationID, _ key: Int, _ stamp: Stamp, _ response: WriteConfirmations.Response, by replica: Int, to owner: Int
+    ) {
+        if response == .missed { peers[owner].machine.markDirty(slot(key), at: peers[replica].id) }
         guard var write = unconfirmed[id], write.stamp == stamp else { return }
-        (write.left, write.others) = (write.left - 1, write.others - 1)
-        unconfirmed[id] = write.left > 0 ? write : nil
-        guard write.left == 0 else { return }
+        write.confirmations.record(isConfirmed: response == .confirmed)
+        unconfirmed[id] = write.confirmations.isFinished ? nil : write
+        guard write.confirmations.isFinished else { return }
+        guard peers[owner].isAlive, write.confirmations.isConfirmed || !write.isRequired else { return unanswered(id) }
         let generation = peers[owner].lease.generation
         guard OwnerWrite.mayAcknowledge(storedIn: write.leaseGeneration, current: generation, holdsLease: holdsLease(owner)) else {
             return unanswered(id)
@@ -56,17 +57,10 @@ extension SimulatedReplicas {
         send(owner, write.caller, .written(id, stamp, isApart: false))
     }
 
-    mutating func lacksCopy(_ id: OperationID, _ stamp: Stamp) {
-        guard var write = unconfirmed[id], write.stamp == stamp else { return }
-        write.others -= 1
-        unconfirmed[id] = write.others < write.left ? nil : write
-        if write.others < write.left { unanswered(id) }
-    }
-
     // MARK: The journal
 
     mutating func noteInJournal(_ operation: Operation, _ stamp: Stamp, at owner: Int) {
-        guard scenario.usesJournal, scenario.copies[cache(of: operation.key)] > 1 else { return }
+        guard CallerJournal.isNeeded(ackedBy: ackedBy(of: operation.key), copies: scenario.copies[cache(of: operation.key)]) else { return }
         let entry = CallerJournal.Entry(cache: id(operation.key).cache, key: Array("\(operation.key)".utf8), stamp: stamp)
         if !peers[operation.caller].safety.journal.note(entry, at: peers[owner].id) { problem = "a journal is full" }
     }
@@ -106,16 +100,16 @@ extension SimulatedReplicas {
     /// - Parameter clock: nil: the other peer has not answered.
     mutating func progressed(_ index: Int, _ other: Int, through clock: UInt64?, isRound: Bool) {
         guard isRound else { return peers[index].safety.journal.copied(through: clock ?? 0, by: peers[other].id) }
-        if clock == nil { peers[index].safety.isBehind = true }
+        let missed = peers[index].safety.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
+        for slot in missed?.slots ?? [] { peers[index].machine.markDirty(slot, at: peers[other].id) }
         peers[index].safety.asked?.removeAll { $0 == other }
         endRound(index)
     }
 
     private mutating func endRound(_ index: Int) {
         guard peers[index].safety.asked?.isEmpty == true else { return }
-        let isComplete = !peers[index].safety.isBehind && peers[index].machine.dirtyCount == 0
-        peers[index].safety.progress.endRound(isComplete: isComplete)
-        (peers[index].safety.asked, peers[index].safety.isBehind) = (nil, false)
+        peers[index].safety.progress.endRound(hasUnreportedMisses: peers[index].machine.dirtyCount > 0)
+        peers[index].safety.asked = nil
     }
 
     mutating func replay(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int) {
@@ -126,7 +120,7 @@ extension SimulatedReplicas {
     }
 
     mutating func removedOlder(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int, isDone: Bool) {
-        if isDone, holdsLease(index) { return figures.replays += 1 }
+        if isDone, CallerJournal.isReplayFinal(isObserver: false, holdsLease: holdsLease(index)) { return figures.replays += 1 }
         if tries < 1_000 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
     }
 

@@ -41,7 +41,8 @@ extension SimulatedReplicas {
         guard let row else {
             figures.failedLoads += 1
             // Nothing that was removed may stand in.
-            guard let expired = access(index, key).isReadable ? held(index, key, orExpired: true)?.row : nil else {
+            let isHolder = holders(of: key, by: peers[index].placement).contains(peers[index].id)
+            guard let expired = access(index, key).isReadable(isHolder: isHolder) ? held(index, key, orExpired: true)?.row : nil else {
                 return queue.push(.begin(id), at: now + 5_000_000)
             }
             figures.expiredHits += 1

@@ -16,7 +16,7 @@ extension SimulatedReplicas {
         let caches = scenario.copies.enumerated().map { cache, copies in
             SlotExchange.Cache(
                 index: CacheIndex(UInt16(cache)), name: Array("\(cache)".utf8), copies: copies,
-                isReloadable: isReloadable(cache: cache) || scenario.mutant == .laterWriteWinsMerge, secret: secret)
+                isReloadable: isReloadable(cache: cache) || scenario.mutant == .mergeDropsEstablishedValues, secret: secret)
         }
         let peer = peers[index]
         return SlotExchange(store: peer.store, me: peer.id, placement: peer.placement, caches: caches, now: tick(index)) { _ in true }

@@ -24,7 +24,7 @@ extension SimulatedReplicas {
         side.append(0)
         peers[peers.count - 1].began = reading(peers.count - 1)
         queue.push(.tick(peers.count - 1), at: now + 1)
-        if scenario.usesJournal { queue.push(.follow(peers.count - 1), at: now + 100_000_000) }
+        queue.push(.follow(peers.count - 1), at: now + 100_000_000)
     }
 
     /// The last one that is meant for all.

@@ -10,8 +10,8 @@ extension SimulatedReplicas {
         case minorityContinues
         /// Rule 3: a starting peer serves while it is still searching for its cluster.
         case servesWhileSearching
-        /// Rule 4: the later write wins when two groups merge, even if it was derived from a false miss.
-        case laterWriteWinsMerge
+        /// Rule 4: a write that was derived from a false miss removes the established group's value.
+        case mergeDropsEstablishedValues
         /// Rule 5: reloadable values are not evicted first.
         case evictsWithoutPreference
         /// Rule 5: replicas do not count the owner's reads.

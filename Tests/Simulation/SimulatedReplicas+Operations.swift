@@ -16,6 +16,8 @@ extension SimulatedReplicas {
         return scenario.sessions == 0 ? key % count : key >= scenario.keys ? count - 1 : key % (count - 1)
     }
 
+    func ackedBy(of key: Int) -> Int { key >= scenario.keys && scenario.sessions > 0 ? 2 : scenario.ackedBy }
+
     /// The number as text, padded with zero bytes.
     private func value(_ row: Int?, of key: Int) -> [UInt8] {
         guard let row else { return [] }
@@ -110,9 +112,9 @@ extension SimulatedReplicas {
         case .yourTurn(let operation, let key, let lease, let digest): beginLoad(at: to, for: from, operation, key, lease, digest)
         case .fill(let operation, let key, let lease, let row, let digest): fill(to, operation, key, lease, row, digest)
         case .copy(let operation, let key, let stamp, let row):
-            apply(to, key, stamp, row)
-            send(to, from, .copied(operation, stamp))
-        case .copied(let operation, let stamp): copied(operation, stamp, to: to)
+            let status = ResponseStatus(apply(to, key, stamp, row))
+            send(to, from, .copied(operation, key: key, stamp, .init(status, needsEntry: row != nil)))
+        case .copied(let operation, let key, let stamp, let response): copied(operation, key, stamp, response, by: from, to: to)
         case .askProgress(let isRound): send(to, from, .progress(through: peers[to].safety.progress.through, isRound: isRound))
         case .progress(let clock, let isRound): progressed(to, from, through: clock, isRound: isRound)
         case .removeOlder(let entry, let tries): send(to, from, .removedOlder(entry, tries: tries, isDone: removeOlder(to, entry)))
@@ -137,10 +139,8 @@ extension SimulatedReplicas {
             unanswered(operation)
         case .askClock(let id), .clock(let id): removals[id]?.lacksClock = true
         case .removeTag, .tagRemoved: break  // asked again until all have confirmed
-        case .copy(let id, let key, let stamp, _):
-            peers[from].machine.markDirty(slot(key), at: peers[to].id)
-            lacksCopy(id, stamp)
-        case .copied(let id, let stamp): lacksCopy(id, stamp)
+        case .copy(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: to, to: from)
+        case .copied(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: from, to: to)
         case .askProgress(isRound: true): progressed(from, to, through: nil, isRound: true)
         case .progress(_, isRound: true): progressed(to, from, through: nil, isRound: true)
         case .askProgress, .progress, .renew, .renewed, .reads: break
@@ -206,6 +206,7 @@ extension SimulatedReplicas {
         newest[operation.key] = max(newest[operation.key], stamp)
         if !peers[owner].hasCrashed || scenario.ackedBy > 1 { promised[operation.key] = newest[operation.key] }
         confirmedAt[operation.key] = now
+        if pause?.peer == owner { forgetIfOnly(owner, has: operation.key) }
         confirmed[operation.key] = max(confirmed[operation.key], operation.floor)
     }
 
@@ -312,16 +313,14 @@ extension SimulatedReplicas {
     }
 
     private mutating func write(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ row: Int?, seen: Stamp?) {
-        let ackedBy = key >= scenario.keys && scenario.sessions > 0 ? 2 : scenario.ackedBy
-        // Callers are asked over the network, also those of the owner's process.
-        var write = OwnerWrite(ackedBy: ackedBy, isCallerHere: false, seen: seen)
+        var write = OwnerWrite(ackedBy: ackedBy(of: key), isCallerHere: caller == index, seen: seen)
         guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(operation)) }
         let side = peers[index].safety.progress.began()
         defer { peers[index].safety.progress.ended(side) }
         let (result, stamp) = put(index, key, row, &write)
         let others = holders(of: key, by: peers[index].placement).filter { $0 != peers[index].id }
         let step = write.next(after: result, others: others.count)
-        guard case .copy(let count, _) = step else {
+        guard case .copy(let count, let isRequired) = step else {
             return send(index, caller, step == .overtaken ? .overtaken(operation) : .notOwner(operation))
         }
         peers[index].safety.progress.sends(side, slot: slot(key), to: others)
@@ -330,7 +329,8 @@ extension SimulatedReplicas {
             return send(index, caller, .written(operation, stamp, isApart: hasFoundedOwnGroup(index)))
         }
         unconfirmed[operation] = Unconfirmed(
-            caller: caller, stamp: stamp, leaseGeneration: peers[index].lease.generation, left: count, others: others.count)
+            caller: caller, stamp: stamp, leaseGeneration: peers[index].lease.generation, isRequired: isRequired,
+            confirmations: WriteConfirmations(needed: count, replicas: others.count))
         for other in others.compactMap({ id in peers.firstIndex { $0.id == id } }) {
             send(index, other, .copy(operation, key: key, stamp, row: row))
         }

@@ -22,11 +22,20 @@ extension SimulatedReplicas {
         for key in confirmedAt.indices where now - confirmedAt[key] < Self.sentLately && isOwner(peer, key) {
             for holder in holders(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: holder) }
         }
+        for key in promised.indices where isOwner(peer, key) { forgetIfOnly(peer, has: key) }
         now += Self.failureDetection
         pause = Pause(
             peer: peer, isWhole: Bool.random(using: &random), end: now + Int64.random(in: 150_000_000..<1_500_000_000, using: &random))
         let others = members.filter { $0 != peer }
         publish(placed: others, present: others)
+    }
+
+    /// With `ackedBy: 1`, an owner that is cut off loses a write that no replica has received. The journal must still replace the older
+    /// value by a removal just below the write.
+    mutating func forgetIfOnly(_ owner: Int, has key: Int) {
+        guard scenario.ackedBy == 1, now - confirmedAt[key] < Self.sentLately, held(owner, key)?.stamp == promised[key] else { return }
+        let isCopied = peers.indices.contains { $0 != owner && peers[$0].isAlive && (held($0, key)?.stamp ?? .zero) >= promised[key] }
+        if !isCopied { promised[key] = promised[key].predecessor }
     }
 
     mutating func resume(_ pause: Pause) {

@@ -98,6 +98,7 @@ extension SimulatedReplicas {
     /// As a member.
     mutating func removeTag(_ index: Int, _ caller: Int, _ id: OperationID, _ tag: Int, _ stamp: Stamp, _ digest: UInt64) {
         removeHere(index, tag, stamp)
-        send(index, caller, .tagRemoved(id, isConfirmed: peers[index].placement.digest == digest))
+        let isConfirmed = RemovalRounds.mayAcknowledge(requested: digest, placement: peers[index].placement.digest)
+        send(index, caller, .tagRemoved(id, isConfirmed: isConfirmed))
     }
 }

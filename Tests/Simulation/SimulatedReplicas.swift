@@ -3,9 +3,9 @@ internal import PeerCacheTestTools
 
 /// Simulates a cluster with primary-backup caches on virtual time. A history is a pure function of its scenario.
 ///
-/// Every decision is made by the library's code: `ByteStore`, `ReplicaMachine`, `SlotExchange`, `OwnershipLease`, `SlotAccess`,
-/// `OwnerWrite`, `CallerOperation`, `RemovalRounds`, `RecentReads` and the caller's journal. The simulator takes the place of the sockets,
-/// the timers and the failure detector.
+/// The library's code makes the decisions: `ByteStore`, `ReplicaMachine`, `SlotExchange`, `OwnershipLease`, `SlotAccess`, `OwnerWrite`,
+/// `WriteConfirmations`, `CopyProgress`, `CallerOperation`, `CallerJournal`, `RemovalRounds` and `RecentReads`. The simulator takes the
+/// place of the sockets, the timers and the failure detector.
 package struct SimulatedReplicas {
     package struct Scenario: Sendable {
         package var seed: UInt64
@@ -137,7 +137,6 @@ package struct SimulatedReplicas {
         }
         /// Whether a read may return what was written before what was confirmed: the windows of the contract (§2).
         var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
-        var usesJournal: Bool { ackedBy > 1 || sessions > 0 || splits || pauses }
         /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
         var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 || sessions > 0 }
     }
@@ -241,7 +240,7 @@ package struct SimulatedReplicas {
         case yourTurn(OperationID, key: Int, lease: Stamp, digest: UInt64)
         case fill(OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64)
         case askClock(OperationID), removeTag(OperationID, tag: Int, Stamp, digest: UInt64), tagRemoved(OperationID, isConfirmed: Bool)
-        case copy(OperationID, key: Int, Stamp, row: Int?), copied(OperationID, Stamp)
+        case copy(OperationID, key: Int, Stamp, row: Int?), copied(OperationID, key: Int, Stamp, WriteConfirmations.Response)
         case askProgress(isRound: Bool), progress(through: UInt64, isRound: Bool)
         case removeOlder(CallerJournal.Entry, tries: Int), removedOlder(CallerJournal.Entry, tries: Int, isDone: Bool)
         /// Brings its sender's clock, as every message does.

@@ -393,8 +393,7 @@ extension FastCache {
     /// Another peer has carried out a write.
     func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
         cache.dropNear(key, below: stamp)
-        // A holder that has not confirmed may be the next owner, and hold something older.
-        if options.ackedBy < options.copies { peer.journal.note(key, of: cache, stamp, at: owner) }
+        if CallerJournal.isNeeded(ackedBy: options.ackedBy, copies: options.copies) { peer.journal.note(key, of: cache, stamp, at: owner) }
     }
 }
 

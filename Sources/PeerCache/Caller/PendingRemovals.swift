@@ -204,8 +204,7 @@ final class PendingRemovals: Sendable {
                 } catch let error as PeerCacheError where error.code == .incompatibleCache {
                     return true  // a deploy has changed the cache: the next owner has nothing of it that can be read
                 }
-                // Without a lease, the owner may be cut off together with this peer, so its successor has to be told as well.
-                guard core.isObserver || core.lease.isHeld else { return false }
+                guard CallerJournal.isReplayFinal(isObserver: core.isObserver, holdsLease: core.lease.isHeld) else { return false }
                 core.counters.add(.journalReplays)
             case .tags: try await removeTags(of: cache)
             case .cache: try await cache.removeAll()

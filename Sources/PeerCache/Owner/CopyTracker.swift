@@ -23,12 +23,10 @@ final class CopyTracker: Sendable {
     func ended(_ side: Int) { progress.withLock { $0.ended(side) } }
 
     /// A copy was sent, and nobody waits for its answer any more: the next round finds out whether it arrived.
-    func sent(_ hash: UInt64, to holder: PeerID) { sent([Slot(hash: hash)], to: holder) }
-
-    private func sent(_ slots: [Slot], to holder: PeerID) {
+    func sent(_ hash: UInt64, to holder: PeerID) {
         progress.withLock { progress in
             let side = progress.began()
-            for slot in slots { progress.sends(side, slot: slot, to: [holder]) }
+            progress.sends(side, slot: Slot(hash: hash), to: [holder])
             progress.ended(side)
         }
     }
@@ -53,21 +51,13 @@ final class CopyTracker: Sendable {
         }
         guard let copies else { return isAsking.store(false, ordering: .releasing) }
         let isStarted = core.tasks.start {
-            var isComplete = true
-            for (holder, slots) in copies {
-                if await core.copiedThrough(at: holder) == nil {
-                    isComplete = false
-                    // What was on its way there may be lost.
-                    core.replicator.missed(slots, by: holder)
-                } else if core.directory.connectionCount(to: holder) > 1 {
-                    // The answer says nothing about writes that are stuck on a replaced connection. They stay tracked until it has
-                    // either delivered them or broken.
-                    isComplete = false
-                    self.sent(slots.slots, to: holder)
-                }
+            for (holder, _) in copies {
+                let isAnswered = await core.copiedThrough(at: holder) != nil, count = core.directory.connectionCount(to: holder)
+                let missed = self.progress.withLock { $0.recordCheck(of: holder, isAnswered: isAnswered, connectionCount: count) }
+                if let missed { core.replicator.missed(missed, by: holder) }
             }
-            let isRepaired = !core.replicator.hasUnreportedMisses
-            self.progress.withLock { $0.endRound(isComplete: isComplete && isRepaired) }
+            let hasUnreportedMisses = core.replicator.hasUnreportedMisses
+            self.progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }
             self.isAsking.store(false, ordering: .releasing)
         }
         if isStarted == nil { isAsking.store(false, ordering: .releasing) }

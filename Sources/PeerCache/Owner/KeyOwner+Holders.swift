@@ -48,25 +48,23 @@ extension KeyOwner {
         if holders.count == 1 { return await confirms(content, of: key, stamp: stamp, holders[0], within: patience) }
         return await withTaskGroup(of: Bool.self) { group in
             for holder in holders { group.addTask { await confirms(content, of: key, stamp: stamp, holder, within: patience) } }
-            var confirmed = 0
+            var confirmations = WriteConfirmations(needed: count, replicas: holders.count)
             for await isConfirmed in group {
-                if isConfirmed { confirmed += 1 }
-                if confirmed >= count { break }
+                confirmations.record(isConfirmed: isConfirmed)
+                if confirmations.isFinished { break }
             }
             // The copies are on their way: only the waiting is cancelled.
             group.cancelAll()
-            return confirmed >= count
+            return confirmations.isConfirmed
         }
     }
 
     private func confirms(_ content: Content, of key: HashedKey, stamp: Stamp, _ holder: PeerID, within patience: Duration) async -> Bool {
         switch await cache.send(.apply, content, of: key, stamp: stamp, to: holder, patience: Patience(patience)) {
         case .success(let response):
-            if response.status == .ok || response.status == .superseded { return true }
-            // Of a removal the floor is enough.
-            if response.status == .forgotten, content.isRemoval || isOver(content, stamp) { return true }
-            // With these it holds nothing that the write would replace. An unknown cache is one that a deploy adds.
-            if response.status != .forgotten, response.status != .noLoader { peer.replicator.missed(key.hash, by: holder) }
+            let response = WriteConfirmations.Response(response.status, needsEntry: !content.isRemoval && !isOver(content, stamp))
+            if response == .missed { peer.replicator.missed(key.hash, by: holder) }
+            return response == .confirmed
         case .failure(.cancelled), .failure(.timedOut):
             // It was sent, and small messages keep their order; chunks do not.
             if content.large == nil { peer.copies.sent(key.hash, to: holder) } else { peer.replicator.missed(key.hash, by: holder) }

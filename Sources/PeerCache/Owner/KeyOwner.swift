@@ -71,7 +71,7 @@ struct KeyOwner: KeyHolder {
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
     func mayUseHeld(_ hash: UInt64) -> Bool {
-        peer.access(to: hash).isReadable && peer.table.routing.isHolder(Slot(hash: hash), copies: options.copies)
+        peer.access(to: hash).isReadable(isHolder: peer.table.routing.isHolder(Slot(hash: hash), copies: options.copies))
     }
 
     func recall(_ key: HashedKey, known: Stamp) -> Recalled? { mayUseHeld(key.hash) ? cache.recall(key) : nil }

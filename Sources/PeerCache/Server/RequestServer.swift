@@ -424,15 +424,4 @@ extension ResponseStatus {
         default: self = .loadFailed
         }
     }
-
-    init(_ result: WriteResult) {
-        self =
-            switch result {
-            case .stored: .ok
-            case .superseded: .superseded
-            case .forgotten: .forgotten
-            case .notHolder: .notHolder
-            case .refused: .tooLate
-            }
-    }
 }

@@ -58,6 +58,7 @@ extension RequestServer {
     /// Acknowledges a removal only under the caller's placement. See ``ClusterRemoval``.
     private func acknowledge(_ reply: Reply, under placement: UInt64) {
         let digest = peer.table.routing.digest
-        if placement == 0 || placement == digest { reply.send(.ok) } else { reply.refuse(.notOwner, digest: digest) }
+        guard RemovalRounds.mayAcknowledge(requested: placement, placement: digest) else { return reply.refuse(.notOwner, digest: digest) }
+        reply.send(.ok)
     }
 }

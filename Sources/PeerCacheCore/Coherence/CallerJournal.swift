@@ -27,6 +27,13 @@ package struct CallerJournal: Sendable {
         self.bytesMax = bytesMax
     }
 
+    /// Whether the writes of a cache need entries. A replica that has not confirmed a write may become the owner with an older value.
+    package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
+
+    /// Whether an owner's acknowledgement ends the replay of an entry. If the caller is a member without a lease, that owner may be cut
+    /// off together with it, so the successor has to be told as well.
+    package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
+
     /// Owners of entries, in id order, which goes on at its beginning.
     /// - Parameter last: the order begins behind this one; nil: with the lowest id.
     package func owners(after last: PeerID?) -> [PeerID] {

@@ -11,6 +11,8 @@ package struct CopyProgress: Sendable {
     private var side = 0
     /// The last round did not succeed.
     private var isBehind = false
+    /// A replica has not confirmed the writes of the current round.
+    private var isRoundIncomplete = false
 
     package init() {}
 
@@ -52,10 +54,27 @@ package struct CopyProgress: Sendable {
         return slots
     }
 
-    /// - Parameter isComplete: all holders have confirmed, and none is known to lack an earlier write.
-    package mutating func endRound(isComplete: Bool) {
-        if isComplete, let round { through = round }
-        isBehind = !isComplete
+    /// Records the result of asking a replica of ``sentInRound``.
+    ///
+    /// - Parameter connectionCount: The number of open connections to the replica.
+    /// - Returns: The slots whose writes the replica may have missed, or `nil` if there are none.
+    package mutating func recordCheck(of replica: PeerID, isAnswered: Bool, connectionCount: Int) -> SlotSet? {
+        guard !isAnswered || connectionCount > 1, let slots = sent[1 - side][replica] else { return nil }
+        isRoundIncomplete = true
+        guard isAnswered else { return slots }
+        // The answer says nothing about writes that are stuck on a replaced connection. They stay tracked until it has either delivered
+        // them or broken.
+        sent[side][replica, default: SlotSet()].formUnion(slots)
+        return nil
+    }
+
+    /// Ends the round after every replica has been checked.
+    ///
+    /// - Parameter hasUnreportedMisses: Whether a replica has missed an earlier write and has not been told yet.
+    package mutating func endRound(hasUnreportedMisses: Bool) {
+        isBehind = isRoundIncomplete || hasUnreportedMisses
+        if !isBehind, let round { through = round }
+        isRoundIncomplete = false
         round = nil
         sent[1 - side] = [:]
     }

@@ -21,6 +21,11 @@ package struct RemovalRounds: Sendable {
     /// - Parameter hasAllClocks: Whether the stamp was minted after every member had reported its clock.
     package init(stamp: Stamp, hasAllClocks: Bool) { (self.stamp, self.hasAllClocks) = (stamp, hasAllClocks) }
 
+    /// Whether a member may acknowledge a removal.
+    ///
+    /// - Parameter requested: The digest of the caller's placement, or zero if the removal does not depend on one.
+    package static func mayAcknowledge(requested: UInt64, placement: UInt64) -> Bool { requested == 0 || requested == placement }
+
     /// Begins a round with the other members. Returns whether the caller has to apply the removal to itself first.
     package mutating func begin(members: [PeerID], placement digest: UInt64) -> Bool {
         self.members = members

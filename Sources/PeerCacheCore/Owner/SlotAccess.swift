@@ -18,7 +18,9 @@ package struct SlotAccess: Sendable {
     package var isServing: Bool { availability == .owner && holdsLease }
 
     /// Whether the copy is in sync, at the owner or at a replica.
-    package var isReadable: Bool { availability != .unavailable && holdsLease }
+    ///
+    /// - Parameter isHolder: Whether the placement gives this peer a copy of the slot in the key's cache.
+    package func isReadable(isHolder: Bool) -> Bool { isHolder && availability != .unavailable && holdsLease }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
     package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .demanded }

@@ -16,20 +16,34 @@ import Testing
         progress.ended(first)
         let copies = try #require(progress.sentInRound), third = try slot(3)
         #expect(copies.count == 1 && copies[0].holder == holder && copies[0].slots.contains(third))
-        progress.endRound(isComplete: true)
+        progress.endRound(hasUnreportedMisses: false)
         #expect(progress.through == 10)
         progress.beginRound(clock: 20)
         #expect(progress.sentInRound == nil)
         progress.sends(second, slot: try slot(4), to: [holder])
         progress.ended(second)
         #expect(progress.sentInRound?.count == 1)
-        progress.endRound(isComplete: false)
+        progress.endRound(hasUnreportedMisses: true)
         #expect(progress.through == 10 && progress.sentInRound == nil)
         progress.beginRound(clock: 30)
         #expect(progress.sentInRound?.isEmpty == true, "the last one was in vain")
-        progress.endRound(isComplete: true)
+        progress.endRound(hasUnreportedMisses: false)
         progress.beginRound(clock: 40)
         #expect(progress.through == 30 && progress.sentInRound == nil, "nothing was written")
+    }
+
+    @Test(arguments: [(false, 1), (true, 1), (true, 2)])
+    func roundCountsOnlyAnAnswerOnTheOnlyConnection(isAnswered: Bool, connectionCount: Int) throws {
+        var progress = CopyProgress()
+        let side = progress.began(), slots = SlotSet([try slot(3)])
+        progress.sends(side, slot: try slot(3), to: [holder])
+        progress.ended(side)
+        progress.beginRound(clock: 10)
+        let missed = progress.recordCheck(of: holder, isAnswered: isAnswered, connectionCount: connectionCount)
+        progress.endRound(hasUnreportedMisses: false)
+        #expect(missed == (isAnswered ? nil : slots))
+        #expect(progress.through == (isAnswered && connectionCount == 1 ? 10 : 0))
+        #expect(progress.slots(sentTo: holder) == (connectionCount > 1 ? slots : SlotSet()))
     }
 
     @Test func whatIsOnItsWayToAHolderIsThatOfBothRounds() throws {
@@ -43,7 +57,7 @@ import Testing
         }
         #expect(progress.slots(sentTo: holder) == SlotSet(slots))
         #expect(progress.slots(sentTo: PeerID(high: 2, low: 2)).isEmpty)
-        progress.endRound(isComplete: true)
+        progress.endRound(hasUnreportedMisses: false)
         #expect(progress.slots(sentTo: holder) == SlotSet(slots[1...]))
     }
 }

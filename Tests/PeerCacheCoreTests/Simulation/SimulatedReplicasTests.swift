@@ -33,9 +33,15 @@ import WireSamples
 
     @Test(arguments: SimulatedReplicas.Mutant.allCases) func violationOfEachRuleIsFound(mutant: SimulatedReplicas.Mutant) throws {
         let isFound = try (1...20 as ClosedRange<UInt64>).contains { seed in
-            var simulation = try SimulatedReplicas(mutant.scenario(seed: seed))
+            var scenario = mutant.scenario(seed: seed)
+            var simulation = try SimulatedReplicas(scenario)
             try simulation.run()
-            return simulation.problem != nil
+            guard simulation.problem != nil else { return false }
+            scenario.mutant = nil
+            var control = try SimulatedReplicas(scenario)
+            try control.run()
+            #expect(control.problem == nil, "seed \(seed) passes without the violation")
+            return true
         }
         #expect(isFound)
     }
