@@ -6,7 +6,7 @@ internal import PeerCacheTransport
 ///
 /// A command on one key is a compare-and-set at the key's owner, unless the cache is strict. Any other command locks its keys, runs, and
 /// writes.
-final class AtomicRunner: Sendable {
+struct AtomicRunner {
     private typealias Interruption = AtomicCommand.Interruption
 
     /// The keys that a script may use without declaring them. Each costs another run.
@@ -17,10 +17,6 @@ final class AtomicRunner: Sendable {
 
     private let command: AtomicCommand
     private let server: RedisServer
-    /// How long the runs of a script have computed, in nanoseconds. Scripts have their own limit for that.
-    private let scriptTime = Lock<Int64>(0)
-
-    private init(command: AtomicCommand, server: RedisServer) { (self.command, self.server) = (command, server) }
 
     static func run(_ command: AtomicCommand, on server: RedisServer) async -> Reply {
         let runner = AtomicRunner(command: command, server: server)
@@ -33,7 +29,7 @@ final class AtomicRunner: Sendable {
         let began = ClusterClock.monotonicNanoseconds
         for rerun in 0...Int64(Self.undeclaredKeysMax) {
             // The runs of a script that finds undeclared keys share one lock timeout.
-            let start = began + rerun * Self.rerunNanoseconds + scriptTime.withLock { $0 }
+            let start = began + rerun * Self.rerunNanoseconds
             let timeout = ServerLimits.lockTimeoutNanoseconds + Int64(keys.count) * ServerLimits.lockTimeoutNanosecondsPerKey
             if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
                 return .error("TRYAGAIN the script timed out locking keys that are not in KEYS. Nothing was written")
@@ -53,9 +49,6 @@ final class AtomicRunner: Sendable {
 
     private func evaluate(_ states: [DatabaseKey: KeyState]) throws(Interruption) -> (reply: Reply, space: KeySpace) {
         var space = KeySpace(states, server.limits)
-        guard command.runsScript else { return (try command.body(&space), space) }
-        let start = ClusterClock.monotonicNanoseconds
-        defer { scriptTime.withLock { $0 += ClusterClock.monotonicNanoseconds - start } }
         return (try command.body(&space), space)
     }
 
@@ -64,7 +57,7 @@ final class AtomicRunner: Sendable {
     private func compareAndSet(_ key: DatabaseKey) async throws -> Reply {
         let database = server.databases[key.database], interruption = Lock(Interruption.aborted(.null))
         let replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript) {
-            [self] state in
+            state in
             do throws(Interruption) {
                 let (reply, space) = try evaluate([key: state])
                 state = space.states[key] ?? state

@@ -33,19 +33,11 @@ import Testing
         #expect(try #require(store.lockRequests.withLock { $0.last }).deadline >= start + 2_000_000_000 + 100 * 20_000_000)
     }
 
-    /// The runs take 3.2 s in total, and the timeout is 2.2 s.
-    @Test func runningTimeOfScriptDoesNotCountAsLocking() async throws {
-        let keys = (0..<9).map { DatabaseKey(Array("\($0)".utf8), in: 0) }
-        #expect(await !AtomicRunner.run(script(using: keys, computingFor: 400_000_000), on: server).isError)
-    }
-
     /// Returns a script that declares only the first two of its keys.
-    private func script(using keys: [DatabaseKey], computingFor nanoseconds: Int64 = 0) -> AtomicCommand {
+    private func script(using keys: [DatabaseKey]) -> AtomicCommand {
         AtomicCommand(
             keys: Array(keys.prefix(2)), runsScript: true,
             body: { space throws(AtomicCommand.Interruption) in
-                let end = ClusterClock.monotonicNanoseconds + nanoseconds
-                while ClusterClock.monotonicNanoseconds < end {}
                 for key in keys { try space.update(key) { _ in } }
                 return .ok
             })
@@ -53,13 +45,7 @@ import Testing
 
     @Test func scriptGivesUpOnUndeclaredKeysAtItsDeadline() async throws {
         let keys = (["contended"] + (0..<200).map(String.init)).map { DatabaseKey(Array($0.utf8), in: 0) }
-        let command = AtomicCommand(
-            keys: Array(keys.prefix(2)),
-            body: { space throws(AtomicCommand.Interruption) in
-                for key in keys { try space.update(key) { _ in } }
-                return .ok
-            })
-        #expect(await AtomicRunner.run(command, on: server).isError)
+        #expect(await AtomicRunner.run(script(using: keys), on: server).isError)
         #expect(store.lockRequests.withLock { $0.count } <= 68, "each run takes 50 ms and adds only 20.5 ms to the two seconds")
     }
 
