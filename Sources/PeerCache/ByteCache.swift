@@ -184,10 +184,10 @@ package struct ByteCache: Sendable {
 
     /// Empties the cache on all peers.
     package func removeAll() async throws {
-        let core = core, deadline = core.peer.removalDeadline
+        let core = core
         do {
-            try await core.prepare()
-            try await core.removeAll(until: deadline)
+            let limit = try await core.prepare()
+            try await core.removeAll(until: min(limit, core.peer.removalDeadline))
         } catch { throw core.failed(error) }
     }
 

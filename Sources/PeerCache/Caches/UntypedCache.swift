@@ -246,7 +246,8 @@ extension UntypedCache {
         if peer.life.isRunning { return .max }
         let deadline = peer.makeDeadline().nanoseconds
         try await peer.life.started()
-        return deadline
+        // A peer that has only just started needs a few round trips to take over the key's slot.
+        return max(deadline, ClusterClock.monotonicNanoseconds + 100_000_000)
     }
 
     @discardableResult

@@ -79,7 +79,7 @@ final class TagRemovalForwarder: Sendable {
         let behind = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
                 // A removal is stamped up to one request timeout before it completes.
-                let since = Self.clock(member.since, minusMilliseconds: UInt64(Patience.milliseconds(of: peer.requestPatience.nanoseconds)))
+                let since = Self.clock(member.since, minusMilliseconds: UInt64(Patience.milliseconds(of: peer.callTimeout)))
                 state.absences[member.record.id] = Absence(since: since)
             }
             if !state.absences.isEmpty {
