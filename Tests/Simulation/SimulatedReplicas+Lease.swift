@@ -4,12 +4,14 @@ import PeerCacheCore
 extension SimulatedReplicas {
     /// Shorter than ``failureDetection``, as in the library.
     static let leaseDuration = Duration.milliseconds(600)
+    static let writeLeaseDuration = Duration.milliseconds(400)
     /// The time in nanoseconds until an unresponsive member is declared dead.
     static let failureDetection: Int64 = 700_000_000
     private static let renewalInterval: Int64 = 100_000_000
 
-    func holdsLease(_ index: Int) -> Bool {
-        now < peers[index].lease.validUntil || scenario.mutant == .ignoresLease && peers[index].lease.generation > 0
+    func holdsLease(_ index: Int, forWrite: Bool = false) -> Bool {
+        let end = forWrite ? peers[index].lease.writableUntil : peers[index].lease.validUntil
+        return now < end || scenario.mutant == .ignoresLease && peers[index].lease.generation > 0
     }
 
     /// A partition with sessions ends long before the minority would continue.

@@ -19,7 +19,8 @@ extension SimulatedReplicas {
         peers.append(
             Peer(
                 id: id, machine: ReplicaMachine(configuration, me: id), store: store,
-                lease: OwnershipLease(me: id, duration: Self.leaseDuration, isolationTimeout: isolationTimeout),
+                lease: OwnershipLease(
+                    me: id, duration: Self.leaseDuration, writeDuration: Self.writeLeaseDuration, isolationTimeout: isolationTimeout),
                 offset: UInt64.random(in: 0..<400, using: &random)))
         side.append(0)
         peers[peers.count - 1].began = reading(peers.count - 1)

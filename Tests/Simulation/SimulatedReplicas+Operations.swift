@@ -219,9 +219,9 @@ extension SimulatedReplicas {
 
     func isOwner(_ index: Int, _ key: Int) -> Bool { peers[index].placement.owner(of: slot(key)) == peers[index].id }
 
-    func access(_ index: Int, _ key: Int) -> SlotAccess {
+    func access(_ index: Int, _ key: Int, forWrite: Bool = false) -> SlotAccess {
         let isFaulty = scenario.mutant == .servesDuringTakeover && isOwner(index, key)
-        return SlotAccess(isFaulty ? .owner : peers[index].availability[slot(key).index], holdsLease: holdsLease(index))
+        return SlotAccess(isFaulty ? .owner : peers[index].availability[slot(key).index], holdsLease: holdsLease(index, forWrite: forWrite))
     }
 
     func isServing(_ index: Int, _ key: Int) -> Bool { access(index, key).isServing }
@@ -291,7 +291,7 @@ extension SimulatedReplicas {
     /// Stores a write as its owner: under a new stamp above all that is known of the key.
     mutating func put(_ index: Int, _ key: Int, _ row: Int?, _ write: inout OwnerWrite) -> (WriteResult, Stamp) {
         let bytes = Array("\(key)".utf8), value = value(row, of: key)
-        let (store, now, id, isServing) = (peers[index].store, tick(index), id(key), isServing(index, key))
+        let (store, now, id, isServing) = (peers[index].store, tick(index), id(key), access(index, key, forWrite: true).isServing)
         func stamp(above known: Stamp) -> Stamp? { write.stamp(above: known, mint: { mint(index, above: $0) }, isServing: { isServing }) }
         let (result, minted) = bytes.withUnsafeBytes { bytes in
             value.withUnsafeBytes { value in

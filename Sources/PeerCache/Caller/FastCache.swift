@@ -444,8 +444,8 @@ extension FastCache {
     ///
     /// A takeover or a short lapse of the lease is worth waiting for. A peer that is still searching has already waited in `prepare`.
     private func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
-        guard peer.lease.hasLapsed else { return .failed(.refused(isAgreed: true), unsettled) }
         let error = PeerCacheError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
+        guard peer.lease.hasLapsed else { return .failed(.refused(isAgreed: true), peer.lease.allowsWrites ? unsettled : error) }
         return .failed(canLoad || !peer.life.speaksAsOwner ? .notAuthoritative : .refused(isAgreed: true), error)
     }
 

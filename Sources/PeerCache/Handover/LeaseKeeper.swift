@@ -15,20 +15,26 @@ final class LeaseKeeper: Sendable {
 
     private let state: Lock<State>
     let duration: Duration
+    private let writeDuration: Duration
     private let isolationTimeout: Duration
     /// In monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)
+    private let writableUntil = Atomic<UInt64>(0)
     private let publishedGeneration = Atomic<UInt64>(0)
 
-    private static let renewalsPerLease = 6
+    private static let renewalsPerWriteDuration = 4
 
-    init(me: PeerID, duration: Duration, isolationTimeout: Duration) {
-        (self.duration, self.isolationTimeout) = (duration, isolationTimeout)
-        state = Lock(State(lease: OwnershipLease(me: me, duration: duration, isolationTimeout: isolationTimeout)))
+    init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
+        (self.duration, self.writeDuration, self.isolationTimeout) = (duration, min(writeDuration, duration), isolationTimeout)
+        let lease = OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
+        state = Lock(State(lease: lease))
     }
 
     /// Whether this peer may use its copies. The clock is read here, so the answer is right even just after a pause.
     var isHeld: Bool { ClusterClock.coarseMilliseconds < validUntil.load(ordering: .acquiring) }
+
+    /// Whether the lease has been renewed recently enough for a write.
+    var allowsWrites: Bool { ClusterClock.coarseMilliseconds < writableUntil.load(ordering: .acquiring) }
 
     /// Changes whenever the lease lapses.
     var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
@@ -46,7 +52,8 @@ final class LeaseKeeper: Sendable {
 
     func startOver(as me: PeerID) {
         state.withLock { state in
-            state = State(lease: OwnershipLease(me: me, duration: duration, isolationTimeout: isolationTimeout))
+            state = State(
+                lease: OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout))
             publish(state)
         }
     }
@@ -79,7 +86,9 @@ final class LeaseKeeper: Sendable {
     }
 
     private func publish(_ state: State) {
-        validUntil.store(state.isPermanent ? .max : UInt64(max(0, state.lease.validUntil / 1_000_000)), ordering: .releasing)
+        func milliseconds(_ nanoseconds: Int64) -> UInt64 { state.isPermanent ? .max : UInt64(max(0, nanoseconds / 1_000_000)) }
+        validUntil.store(milliseconds(state.lease.validUntil), ordering: .releasing)
+        writableUntil.store(milliseconds(state.lease.writableUntil), ordering: .releasing)
         publishedGeneration.store(state.lease.generation, ordering: .releasing)
     }
 
@@ -88,7 +97,7 @@ final class LeaseKeeper: Sendable {
     /// Sends renewals until the task is cancelled. They run on an event loop, so that busy application tasks cannot make the lease lapse.
     func run(_ core: LocalPeer) async {
         if core.isObserver { return }
-        let isCancelled = Lock(false), interval = TimeAmount(duration / Self.renewalsPerLease)
+        let isCancelled = Lock(false), interval = TimeAmount(writeDuration / Self.renewalsPerWriteDuration)
         // The timer cancels itself, because its event loop may have been shut down by the time that this task is cancelled.
         core.configuration.eventLoopGroup.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak core] timer in
             guard let core, !isCancelled.withLock(\.self) else { return timer.cancel() }

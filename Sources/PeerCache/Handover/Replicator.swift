@@ -206,6 +206,11 @@ extension LocalPeer {
     /// Whether this peer owns the key's slot, has all of it, and holds its lease.
     func isServing(_ hash: UInt64) -> Bool { access(to: hash).isServing }
 
+    /// Like ``isServing(_:)``, with the shorter lease that applies to writes.
+    func acceptsWrites(_ hash: UInt64) -> Bool {
+        SlotAccess(replicator.availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing
+    }
+
     /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
     func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))

@@ -33,6 +33,18 @@ extension Look {
 
 /// The owner's side of ``LockedKeys``.
 extension KeyOwner {
+    /// Whether a locked key cannot be written now, only because a renewal of this peer's lease is late.
+    func isWaitingForRenewal(_ key: HashedKey, lockedBy token: UInt64) -> Bool {
+        !peer.lease.allowsWrites && peer.lease.isHeld && cache.updateQueue.isLocked(key.bytes, by: token)
+    }
+
+    /// A locked write waits here instead of being refused, because a refusal would release its lock in the middle of the transaction.
+    func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
+        while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
+            guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return }
+        }
+    }
+
     /// Locks keys in the given order and reads them.
     /// - Parameters:
     ///   - lock: nil to read the keys without locking them.
@@ -48,7 +60,7 @@ extension KeyOwner {
             guard bytes < LockReply.bytesTarget else { break }
             if let lock {
                 guard await cache.updateQueue.acquire(key.bytes, lock) else { break }
-                guard !peer.placementGate.isClosed else {
+                guard !peer.placementGate.isClosed, lock.isReadOnly || peer.lease.allowsWrites else {
                     cache.updateQueue.end(key.bytes, lock.token)
                     break
                 }

@@ -300,6 +300,7 @@ package struct LockedKeys: Sendable {
     ) async throws -> Bool {
         let deadline = peer.makeDeadline(at: writeDeadline)
         if owner == peer.me {
+            await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
             guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
             }

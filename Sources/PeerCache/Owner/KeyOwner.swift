@@ -219,7 +219,7 @@ struct KeyOwner: KeyHolder {
                     isBlocked = isLockedOut || peer.writeFence.rejects(begun: write.begun)
                     if isBlocked { return nil }
                     let stamp = decision.stamp(
-                        above: $0, mint: { peer.mint(above: $0, until: write.limit) }, isServing: { peer.isServing(key.hash) })
+                        above: $0, mint: { peer.mint(above: $0, until: write.limit) }, isServing: { peer.acceptsWrites(key.hash) })
                     if let stamp { for follower in followers { follower.began(HeldKey(key, of: cache), hash: key.hash, stamp) } }
                     return stamp
                 }

@@ -141,9 +141,19 @@ extension RequestServer {
 
     private func write(_ write: KeyOwner.Write, _ request: CacheRequest) {
         let cache = request.cache, key = request.key, reply = request.reply, keepsNear = request.keepsNear
-        let isRemovalOfOlder = write.written != nil
         var write = write
         write.limit = request.wire.limitMilliseconds
+        guard let turn = write.look?.turn, cache.owner.isWaitingForRenewal(key, lockedBy: turn) else {
+            return self.write(write, to: key, of: cache, keepsNear: keepsNear, reply)
+        }
+        start(reply) { [write] in
+            await cache.owner.waitForRenewal(key, lockedBy: turn)
+            self.write(write, to: key, of: cache, keepsNear: keepsNear, reply)
+        }
+    }
+
+    private func write(_ write: KeyOwner.Write, to key: HashedKey, of cache: UntypedCache, keepsNear: Bool, _ reply: Reply) {
+        let isRemovalOfOlder = write.written != nil
         let answer = { @Sendable [peer] (stored: KeyOwner.Stored) -> Void in
             if stored.status == .notOwner { return reply.refuse(.notOwner, digest: peer.table.routing.digest) }
             // Whoever tells of a crashed owner's write is content with something newer, too.
@@ -152,7 +162,7 @@ extension RequestServer {
             reply.send(stored.status, stamp: stored.stamp, near: near)
         }
         if cache.owner.awaitsCopies(of: write) {
-            start(reply) { [write] in
+            start(reply) {
                 do { answer(try await cache.owner.write(write, to: key)) } catch { reply.send(.timedOut) }
             }
             return

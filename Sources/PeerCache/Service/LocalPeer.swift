@@ -107,7 +107,9 @@ final class LocalPeer: Sendable {
         voters = VoterDriver(me: me, configuration: validated.voters)
         // The failure detector suspects a member for at least this long before it declares the member dead.
         let suspicion = validated.transport.gossip.period * validated.transport.gossip.suspicionFactor
-        lease = LeaseKeeper(me: me, duration: suspicion, isolationTimeout: configuration.isolationTimeout)
+        lease = LeaseKeeper(
+            me: me, duration: suspicion, writeDuration: validated.transport.gossip.rejectionSpan,
+            isolationTimeout: configuration.isolationTimeout)
         metrics = PeerMetrics(configuration)
         logger = configuration.logger
     }

@@ -2,7 +2,8 @@
 ///
 /// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently
 /// said so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or
-/// partitioned owner has therefore stopped serving before another peer replaces it.
+/// partitioned owner has therefore stopped serving before another peer replaces it. A crash is confirmed much sooner, and a firewall can
+/// make a live peer look crashed, so writes need a more recent renewal than reads.
 ///
 /// This is a pure state machine. All times are monotonic nanoseconds.
 package struct OwnershipLease: Sendable {
@@ -32,6 +33,7 @@ package struct OwnershipLease: Sendable {
 
     private let me: PeerID
     private let duration: Int64
+    private let writeDuration: Int64
     private let isolationTimeout: Int64
     /// The members whose majority counts. A member that becomes unresponsive is only removed while the lease is held. Otherwise each side
     /// of a partition would shrink to a majority of its own.
@@ -51,10 +53,12 @@ package struct OwnershipLease: Sendable {
 
     /// - Parameters:
     ///   - duration: How long a renewal is valid after it was sent.
+    ///   - writeDuration: How long a renewal is valid for writes. It must not exceed the time that it takes to confirm a crash.
     ///   - isolationTimeout: How long a peer without a majority waits, after the last member was declared dead, before it continues.
-    package init(me: PeerID, duration: Duration, isolationTimeout: Duration) {
+    package init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
         self.me = me
         self.duration = min(duration.nanosecondsSaturating, .max / 4)
+        self.writeDuration = min(writeDuration.nanosecondsSaturating, self.duration)
         self.isolationTimeout = min(isolationTimeout.nanosecondsSaturating, .max / 4)
         members[me] = Voter(renewedAt: .max / 2)
     }
@@ -65,6 +69,10 @@ package struct OwnershipLease: Sendable {
     /// The time until which this peer may serve. After a lapse, requests must keep failing until the machine has marked the slots as
     /// unavailable, even if the lease has been renewed.
     package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
+
+    /// The time until which this peer may accept writes. In a cluster of two that is the whole lease. There each peer confirms the other's
+    /// crash by itself and continues alone, so a shorter time would protect nothing.
+    package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
 
     /// The driver passes these inputs to the machine, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {

@@ -17,7 +17,7 @@ import Testing
     }
 
     private func joined(_ me: Int, of count: Int) -> OwnershipLease {
-        var lease = OwnershipLease(me: id(me), duration: .seconds(3), isolationTimeout: .seconds(30))
+        var lease = OwnershipLease(me: id(me), duration: .seconds(3), writeDuration: .milliseconds(500), isolationTimeout: .seconds(30))
         lease.update(view(count), now: 0)
         #expect(lease.status == .lapsed, "a peer that is still searching is not authoritative")
         lease.join(now: 0)
@@ -40,6 +40,16 @@ import Testing
         var lease = joined(test.me, of: test.count)
         renew(&lease, by: test.reached, during: 1...10)
         #expect((lease.status == .held) == test.holds)
+    }
+
+    @Test(arguments: [(count: 3, milliseconds: 500 as Int64), (5, 500), (2, 3_000)])
+    func writesNeedRecentRenewalExceptInClusterOfTwo(_ test: (count: Int, milliseconds: Int64)) throws {
+        var lease = joined(test.count, of: test.count)
+        #expect(lease.writableUntil < 0, "the machine has not seen the lease yet")
+        lease.acknowledge(try #require(lease.pendingChange))
+        renew(&lease, by: Array(1..<test.count), during: 1...2)
+        #expect(lease.validUntil == 5 * Self.second)
+        #expect(lease.writableUntil == 2 * Self.second + test.milliseconds * 1_000_000)
     }
 
     @Test func renewalCountsFromWhenItWasSent() {

@@ -11,6 +11,55 @@ import Testing
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }
 
+    /// The majority confirms a crash long before the owner's lease for reads has ended.
+    @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
+        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.core.table.routing
+            let key = try #require((0..<1_000).first { routing.isOwned(rows.core.hash($0.keyBytes)) })
+            lone.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            try await eventually("the successor has acknowledged a write", seconds: 90) {
+                (try? await Self.rows(others[0]).set(key, "successor")) != nil
+            }
+
+            let hashedKey = rows.core.key(key.keyBytes)
+            #expect(!lone.core.acceptsWrites(hashedKey.hash))
+            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 1_000_000_000)
+            #expect(await rows.core.owner.lock([hashedKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
+            async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
+            async let update = expectError(.peerUnreachable) { try await rows.update(key) { $0 = "former owner" } }
+            _ = try await (write, update)
+
+            try await cluster.heal()
+            for peer in cluster.peers { try await Self.rows(peer).expect(key, "successor") }
+        }
+    }
+
+    @Test(arguments: [0, 1]) func lockedWriteKeepsItsLockWhileARenewalIsLate(caller: Int) async throws {
+        try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
+            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).core, routing = owner.core.table.routing
+            let number = try #require((0..<1_000).first { routing.isOwned(cache.hash($0.keyBytes)) })
+            try await Self.rows(owner).set(number, "old")
+            let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
+            let locked = try #require(
+                await LockedKeys.retrying {
+                    try await LockedKeys([cache.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)
+                })
+            for peer in cluster.peers[2...] { try await cluster.pause(peer) }
+            try await eventually("the renewal is late") { !owner.core.lease.allowsWrites }
+            let generation = owner.core.lease.generation
+            async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
+            try await Task.sleep(for: .milliseconds(100))
+            #expect(Self.rows(owner).core.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
+            try await withThrowingTaskGroup { group in
+                for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }
+                try await group.waitForAll()
+            }
+            // On a busy machine the whole lease may lapse, which ends the wait.
+            #expect(try await isWritten || owner.core.lease.generation != generation)
+        }
+    }
+
     @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.core.table.routing
