@@ -24,7 +24,7 @@ extension ByteCache {
         switch answer {
         case .found(true): isHeld = true
         case .absent: isHeld = false
-        case .found(false), .later, .refused: return nil
+        case .found(false), .later, .takingOver, .refused: return nil
         }
         core.count(key, isHeld ? .own : .absent)
         core.metrics.operations.record(.get, since: began)

@@ -121,7 +121,6 @@ extension SimulatedReplicas {
         case .report, .missed: return .none
         case .compare: return (try? PageReader.differences(bytes)).map { .differ($0) } ?? .none
         case .pull(let pull, _, _):
-            if peers[index].machine.isUrgent(id) { figures.warm += pull.slots.count }
             guard let page = exchange(index).apply(bytes, asked: pull, modes: peers[index].machine.pageModes(of: id)) else { return .none }
             figures.pages += 1
             if page.refused > 0 { problem = "a page with \(page)" }

@@ -100,6 +100,10 @@ extension SimulatedReplicas {
         case .apply(let key, let stamp, let row): apply(to, key, stamp, row)
         case .reads(let notice): notice.hashes.withUnsafeBytes { peers[to].store.noteReads($0, in: notice.cache) }
         case .get(let operation, let key): get(to, from, operation, key)
+        case .fetch(let operation, let key, let caller):
+            let found = held(to, key, countsAsUse: true)
+            send(to, from, .fetched(operation, key: key, caller: caller, found?.stamp ?? .zero, row: found?.row))
+        case .fetched(let operation, let key, let caller, let stamp, let row): fetched(to, caller, operation, key, stamp, row)
         case .write(let operation, let key, let row, let seen): write(to, from, operation, key, row, seen: seen)
         case .got(let operation, let row, let isHit): got(operation, row, isHit: isHit)
         case .written(let operation, let stamp, let isApart): written(operation, stamp, by: from, isApart: isApart)
@@ -137,6 +141,8 @@ extension SimulatedReplicas {
             .notOwner(let operation), .overtaken(let operation), .look(let operation, _), .looked(let operation, _, _, _),
             .yourTurn(let operation, _, _, _), .fill(let operation, _, _, _, _):
             unanswered(operation)
+        case .fetch(let operation, let key, let caller): fetched(from, caller, operation, key, .zero, nil)
+        case .fetched(let operation, let key, let caller, _, _): fetched(to, caller, operation, key, .zero, nil)
         case .askClock(let id), .clock(let id): removals[id]?.lacksClock = true
         case .removeTag, .tagRemoved: break  // asked again until all have confirmed
         case .copy(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: to, to: from)
@@ -230,7 +236,7 @@ extension SimulatedReplicas {
         // A peer learns of the cluster when it accepts a member's connection, so the cluster's requests never reach a separate group.
         if isApart(index), caller != index { return false }
         let admission = access(index, key).admit(isOwner: isOwner(index, key))
-        if admission == .demanded { step(index, .demand(SlotSet([slot(key)]))) }
+        if admission == .takingOver { step(index, .demand(SlotSet([slot(key)]))) }
         return admission == .admitted
     }
 
@@ -343,8 +349,26 @@ extension SimulatedReplicas {
     }
 
     private mutating func get(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int) {
+        if !isApart(index), access(index, key).admit(isOwner: isOwner(index, key)) == .takingOver,
+            let source = peers[index].machine.takeoverSource(of: slot(key)), let other = peers.firstIndex(where: { $0.id == source })
+        {
+            return send(index, other, .fetch(operation, key: key, caller: caller))
+        }
         guard admitRequest(index, key) else { return send(index, caller, .notOwner(operation)) }
         guard let row = read(index, key) else { return load(index, operation, key) }
         send(index, caller, .got(operation, row: row, isHit: true))
+    }
+
+    private mutating func fetched(_ index: Int, _ caller: Int, _ operation: OperationID, _ key: Int, _ stamp: Stamp, _ row: Int?) {
+        guard peers[index].isAlive else { return unanswered(operation) }
+        let isKept = Array("\(key)".utf8).withUnsafeBytes {
+            peers[index].store.wouldKeep(id(key), $0.bytes, stamp: stamp, version: 0, tags: tags(of: key))
+        }
+        if let row, isKept {
+            figures.warm += 1
+            return send(index, caller, .got(operation, row: row, isHit: true))
+        }
+        step(index, .demand(SlotSet([slot(key)])))
+        send(index, caller, .notOwner(operation))
     }
 }

@@ -144,7 +144,7 @@ package struct SimulatedReplicas {
     package struct Figures: Sendable {
         package var hits = 0
         package var loads = 0
-        /// Slots that were fetched early for a waiting request.
+        /// Reads that the source of a takeover answered.
         package var warm = 0
         package var lapses = 0
         package var joins = 0
@@ -233,6 +233,8 @@ package struct SimulatedReplicas {
         case renew(sentAt: Int64), renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
         case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?, seen: Stamp?)
+        /// A read of a slot that is being taken over, between the owner and the source of the transfer.
+        case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case got(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), overtaken(OperationID)
         /// `isApart` tells that the owner belonged to a group that had not met the cluster.
         case written(OperationID, Stamp, isApart: Bool)

@@ -100,10 +100,15 @@ extension UntypedCache {
     }
 
     /// Asks one holder for what it holds.
-    /// - Parameter orExpired: also for a value that is over its time to live.
-    func fetch(_ key: HashedKey, from holder: PeerID, patience: Patience, orExpired: Bool = false) async -> Fetched {
+    /// - Parameters:
+    ///   - orExpired: also for a value that is over its time to live.
+    ///   - onlyIfSmall: Whether a value that would be sent in chunks counts as absent.
+    func fetch(
+        _ key: HashedKey, from holder: PeerID, patience: Patience, orExpired: Bool = false, onlyIfSmall: Bool = false
+    ) async -> Fetched {
         let answer = await call(holder, .get, about: key.bytes, patience: patience) {
             $0.flags = orExpired ? [.fallback, .gathering, .tags, .expired] : [.fallback, .gathering, .tags]
+            if onlyIfSmall { $0.flags.formUnion(.small) }
         }
         guard case .success(let response) = answer, peer.clock.accepts(response.stamp) else { return .unknown }
         switch response.status {

@@ -116,6 +116,12 @@ extension FastCache {
         switch cache.owner.read(key.hash, peer.table.routing, offers: offers, lookUp: { cache.owner.held(key) }) {
         case .found(let found): return .done(.found(found))
         case .absent: return .done(.found(nil))
+        case .takingOver:
+            let found = await withCheckedContinuation { continuation in
+                cache.owner.readFromTakeoverSource(key) { continuation.resume(returning: $0) }
+            }
+            if let found { return .done(.found(found)) }
+            fallthrough
         case .refused: return notServing(canLoad: offers || cache.loader != nil)
         case .later: break
         }

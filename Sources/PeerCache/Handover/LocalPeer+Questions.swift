@@ -82,7 +82,6 @@ extension LocalPeer {
             // The routing table tells which caches this peer holds, and is published just after the machine has moved.
             guard table.routing.digest == placement else { return nil }
             modes = state.machine.pageModes(of: call)
-            counters.add(.warmHits, UInt64(state.machine.isUrgent(call) ? pull.slots.count : 0))
             return response.value.withUnsafeReadableBytes { slotExchange.apply($0, asked: pull, modes: modes) }
         }
         guard let applied else { return .disagrees }

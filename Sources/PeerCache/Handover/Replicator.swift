@@ -22,6 +22,8 @@ final class Replicator: Sendable {
     }
 
     let state: Lock<State>
+    /// The number of reads that are waiting for the source of a takeover.
+    let forwardedReads = Atomic(0)
     private let inbox = Lock(Inbox())
     /// The ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
@@ -214,7 +216,7 @@ extension LocalPeer {
     /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
     func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
-        if admission == .demanded { replicator.demand(Slot(hash: hash), self) }
+        if admission == .takingOver { replicator.demand(Slot(hash: hash), self) }
         return admission == .admitted
     }
 }

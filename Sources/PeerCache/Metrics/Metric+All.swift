@@ -146,7 +146,7 @@ extension Metric {
             .journalOverflows),
         peer("journal_replays_total", "Acknowledged writes that a dead owner's successor was told of", .journalReplays),
         peer("pulled_bytes_total", "Bytes fetched from others to take over slots", .bytesPulled),
-        peer("warm_hits_total", "Slots fetched ahead of the others because a request was waiting", .warmHits),
+        peer("warm_hits_total", "Reads that the previous owner answered during a takeover", .warmHits),
         peer("buckets_repaired_total", "Parts of slots that were made equal with another holder's", .bucketsRepaired),
         peer("entries_shipped_total", "Entries sent for that", .entriesShipped),
         peer("write_backs_total", "Voters of strict caches that a read brought up to the value it found", .writeBacks),

@@ -21,6 +21,8 @@ struct KeyOwner: KeyHolder {
         case absent
         /// ``UntypedCache/joinLoad(_:known:offers:)`` finds it, or has it loaded.
         case later
+        /// This peer does not have the key's slot yet. ``KeyOwner/readFromTakeoverSource(_:completion:)`` may find the value.
+        case takingOver
         /// This peer does not serve the key's slot.
         case refused
     }
@@ -29,7 +31,8 @@ struct KeyOwner: KeyHolder {
     ///   - offers: the caller would load the key itself.
     ///   - lookUp: reads the own store, in the form that the caller needs.
     func read<Value>(_ hash: UInt64, _ routing: Routing, offers: Bool = false, lookUp: () -> Value?) -> Answer<Value> {
-        guard peer.admitRequest(for: hash, routing) else { return .refused }
+        let admission = peer.access(to: hash).admit(isOwner: routing.isOwned(hash))
+        guard admission == .admitted else { return admission == .takingOver ? .takingOver : .refused }
         if let value = lookUp() {
             recordRead(hash)
             return .found(value)

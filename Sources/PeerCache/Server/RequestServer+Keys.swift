@@ -35,9 +35,10 @@ extension RequestServer {
             answerHeld(request, keepsNear: keepsNear, refreshes: true, else: .noLoader) ? () : nil
         }
         if case .refused = answer { return reply.refuse(.notOwner, digest: routing.digest) }
+        if case .takingOver = answer { return getFromTakeoverSource(request) }
         cache.counters.add(.served)
         switch answer {
-        case .found, .refused: return
+        case .found, .takingOver, .refused: return
         case .absent: return reply.refuse(.noLoader, miss: cache.missReason(request.key))
         case .later: break
         }
@@ -54,6 +55,15 @@ extension RequestServer {
         }
     }
 
+    private func getFromTakeoverSource(_ request: CacheRequest) {
+        let cache = request.cache, reply = request.reply, withTags = request.wantsTags
+        cache.owner.readFromTakeoverSource(request.key) { [peer] found in
+            guard let found else { return reply.refuse(.notOwner, digest: peer.table.routing.digest) }
+            cache.counters.add(.served)
+            reply.send(found.bytes, stamp: found.stamp, ttlMilliseconds: found.ttlMilliseconds, tags: withTags ? found.tags : .empty)
+        }
+    }
+
     /// The caller cannot reach the owner, or gathers the slot: this peer says what it holds and loads nothing.
     private func getHeld(_ request: CacheRequest) {
         // Who gathers compares what all holders have. To a reader a copy that has missed something is no answer.
@@ -64,7 +74,7 @@ extension RequestServer {
             }
         }
         request.cache.counters.add(.served)
-        if !answerHeld(request) { answerAbsent(request) }
+        if !answerHeld(request, isSmall: request.wire.flags.contains(.small)) { answerAbsent(request) }
     }
 
     private func getMany(_ request: CacheRequest) {
@@ -94,7 +104,7 @@ extension RequestServer {
             }
             switch answer {
             case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
-            case .refused: break  // the caller asks for it alone
+            case .takingOver, .refused: break  // the caller asks for it alone
             case .later: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
             case .absent: items.append(unloaded: index)
             }
@@ -205,6 +215,10 @@ extension RequestServer {
         let refuse = { @Sendable [peer] in reply.refuse(.notOwner, digest: peer.table.routing.digest) }
         let answer = cache.owner.read(request.hash, peer.table.routing) {
             !queues && answerHeld(request, else: .overtaken) ? () : nil
+        }
+        if case .takingOver = answer {
+            peer.replicator.demand(key.slot, peer)
+            return refuse()
         }
         if case .refused = answer { return refuse() }
         cache.counters.add(.served)

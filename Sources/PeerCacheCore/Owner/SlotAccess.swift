@@ -5,8 +5,9 @@ package struct SlotAccess: Sendable {
     package enum Admission: Sendable {
         case admitted
         case refused
-        /// The request is refused because the slot is being taken over. The driver asks the ``ReplicaMachine`` to fetch it next.
-        case demanded
+        /// The slot is being taken over. A read may get its value from the ``ReplicaMachine/takeoverSource(of:)``. Otherwise the request
+        /// is refused, and the driver asks the machine to fetch the slot next.
+        case takingOver
     }
 
     private let availability: SlotAvailability
@@ -23,7 +24,7 @@ package struct SlotAccess: Sendable {
     package func isReadable(isHolder: Bool) -> Bool { isHolder && availability != .unavailable && holdsLease }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
-    package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .demanded }
+    package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver }
 
     /// Whether the result of a load may be stored. If the placement has changed since the load began, another peer may have owned the key
     /// meanwhile, so the result is only for the readers that wait for it.

@@ -58,6 +58,13 @@ extension ByteStore {
         return result
     }
 
+    /// Whether a value of a ``ReplicaMachine/takeoverSource(of:)`` is not outdated by anything in this store. This peer may know of a
+    /// removal that the source has missed. The watermarks count too, so the result can be false for a value that the transfer keeps.
+    package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
+        guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
+        return held(id, key)?.stamp == stamp || wants(id, key, stamp: stamp, version: version)
+    }
+
     private func merge(
         _ entries: [(entry: WireEntry, id: KeyID)], _ mode: PageMode, _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext,
         _ result: inout PageResult

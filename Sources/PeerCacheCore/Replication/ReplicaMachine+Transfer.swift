@@ -10,9 +10,17 @@ extension ReplicaMachine {
         var replicated = SlotSet()
         var backgroundCall: CallID?
         var urgentCall: CallID?
+        /// The first slot of the last urgent call.
+        var urgentCursor = 0
         var retryAt = Instant.zero
 
         var isIdle: Bool { owned.isEmpty && replicated.isEmpty && backgroundCall == nil && urgentCall == nil }
+
+        /// Urgent calls sweep over the slots. If each began at the lowest one, new requests for low slots would starve the high ones.
+        func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
+            let waiting = owned.intersection(demanded).slots, ahead = waiting.drop { $0.index < urgentCursor }
+            return Array((ahead.isEmpty ? waiting[...] : ahead).prefix(PullRequest.slotsMax))
+        }
 
         mutating func remove(_ slot: Slot) {
             owned.remove(slot)
@@ -39,8 +47,13 @@ extension ReplicaMachine {
         return part
     }
 
-    /// Whether a call fetches slots that requests are waiting for.
-    package func isUrgent(_ id: CallID) -> Bool { if case .pull(_, _, let isUrgent) = calls[id] { isUrgent } else { false } }
+    /// If a single replacement is all that remains of the slot's takeover, returns the member that it is fetched from. No peer accepts
+    /// writes to the slot during the takeover, so that member's values are current (`Protocol.md, "Takeover"`).
+    package func takeoverSource(of slot: Slot) -> PeerID? {
+        guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps, steps.count == 1, case .replace = steps[0].mode
+        else { return nil }
+        return steps[0].source
+    }
 
     mutating func start(_ plan: TransferPlan, for slot: Slot, _ effects: inout [Effect]) {
         guard let step = plan.steps.first else {
@@ -58,16 +71,16 @@ extension ReplicaMachine {
         sources.removeAll { _, source in source.isIdle }
         for peer in sources.keys where sources[peer].map({ $0.retryAt <= now }) == true {
             if let source = sources[peer], source.urgentCall == nil, !demanded.isEmpty {
-                pull(source.owned.intersection(demanded), from: peer, isUrgent: true, &effects)
+                pull(source.nextUrgentSlots(of: demanded), from: peer, isUrgent: true, &effects)
             }
             if let source = sources[peer], source.backgroundCall == nil, allowance > 0 {
-                pull(source.owned.isEmpty ? source.replicated : source.owned, from: peer, isUrgent: false, &effects)
+                let waiting = source.owned.isEmpty ? source.replicated : source.owned
+                pull(waiting.first(PullRequest.slotsMax), from: peer, isUrgent: false, &effects)
             }
         }
     }
 
-    private mutating func pull(_ waiting: SlotSet, from peer: PeerID, isUrgent: Bool, _ effects: inout [Effect]) {
-        let slots = waiting.first(PullRequest.slotsMax)
+    private mutating func pull(_ slots: [Slot], from peer: PeerID, isUrgent: Bool, _ effects: inout [Effect]) {
         guard let first = slots.first else { return }
         let request = PullRequest(slots: slots, bucket: states[first].nextBucket)
         var since = UInt64.max
@@ -81,7 +94,7 @@ extension ReplicaMachine {
         for slot in slots { states[slot].call = id }
         sources.change(peer) { source in
             for slot in slots { source.remove(slot) }
-            if isUrgent { source.urgentCall = id } else { source.backgroundCall = id }
+            if isUrgent { (source.urgentCall, source.urgentCursor) = (id, first.index) } else { source.backgroundCall = id }
         }
     }
 

@@ -66,7 +66,7 @@ public struct HistoryRun: Sendable {
             let figures = simulation.figures
             (problem, hash) = (simulation.problem, simulation.hash)
             counters = [
-                ("fast hits", figures.hits), ("fast loads", figures.loads), ("slots fetched on demand", figures.warm),
+                ("fast hits", figures.hits), ("fast loads", figures.loads), ("forwarded reads", figures.warm),
                 ("joins", figures.joins), ("leaves", figures.leaves), ("fast crashes", figures.crashes), ("fast splits", figures.splits),
                 ("pauses", figures.pauses), ("lapsed leases", figures.lapses),
                 ("fast losses", figures.losses), ("repairs", figures.repairs), ("moves in surges", figures.surges),

@@ -45,6 +45,47 @@ import Testing
         #expect(cluster.servedCount(at: 1) == 1)
     }
 
+    @Test func newDemandsForLowSlotsDoNotStarveHighOnes() throws {
+        var cluster = try settled(1, copies: [1])
+        try cluster.place([0, 1])
+        cluster.run { !$0.isPull }
+        let background = cluster.calls.map(\.id), slots = cluster.slots(ownedBy: 1)
+        func deliverUrgentCall() {
+            let urgent = cluster.calls.map(\.id).filter { !background.contains($0) }
+            cluster.run { urgent.contains($0.id) }
+        }
+        cluster.handle(.demand(SlotSet([slots[1_000]])), at: 1)
+        cluster.handle(.demand(SlotSet([slots[2_000]] + slots[100..<900])), at: 1)
+        deliverUrgentCall()
+        deliverUrgentCall()
+        #expect(cluster.availability(of: slots[2_000], at: 1) == .owner)
+        cluster.run { !background.contains($0.id) }
+        #expect(cluster.servedCount(at: 1) == 802)
+    }
+
+    @Test func takeoverSourceIsKnownOnlyBetweenFenceAndTransfer() throws {
+        var cluster = try settled(2, copies: [2])
+        try cluster.place([1], leaving: [0])
+        let slot = try #require(Slot.all.last { cluster.availability(of: $0, at: 1) != .owner })
+        #expect(cluster.machines[1].takeoverSource(of: slot) == nil, "the previous owner may still accept writes")
+        cluster.run { !$0.isPull }
+        #expect(cluster.machines[1].takeoverSource(of: slot) == cluster.ids[0])
+        cluster.run()
+        #expect(cluster.machines[1].takeoverSource(of: slot) == nil)
+    }
+
+    @Test func takeoverHasNoSingleSourceAfterCrash() throws {
+        var cluster = try settled(3, copies: [3])
+        let slots = cluster.slots(ownedBy: 2)
+        cluster.unresponsive = [2]
+        try cluster.place([0, 1, 3])
+        cluster.run { !$0.isPull }
+        for peer in [0, 1, 3] {
+            #expect(slots.contains { cluster.placement.owner(of: $0) == cluster.ids[peer] })
+            #expect(slots.allSatisfy { cluster.machines[peer].takeoverSource(of: $0) == nil }, "either replica may have the last write")
+        }
+    }
+
     @Test(arguments: [1, 11] as [Int64]) func copiesSurviveOnlyShortTimeWithoutOwners(seconds: Int64) throws {
         var cluster = try settled(1, copies: [1])
         try cluster.place([], leaving: [0])

@@ -41,7 +41,7 @@ struct ReplicasCommand: ParsableCommand {
             }
         }
         print(
-            "\(runs) runs: \(hits) hits, \(warm) slots fetched on demand, \(loads) loads, \(moves) joins and leaves, \(crashes) crashes, "
+            "\(runs) runs: \(hits) hits, \(warm) forwarded reads, \(loads) loads, \(moves) joins and leaves, \(crashes) crashes, "
                 + "\(repairs) repairs; \(failures) failed")
         if failures > 0 || hits == 0 || warm == 0 || moves == 0 { throw ExitCode.failure }
     }
