@@ -27,6 +27,7 @@ extension CachePeer {
         }
         warnOfWeakSecurity()
         try await withAdmin {
+            await core.tier?.start(core)
             var newIDs = 0
             while true {
                 switch try await runWithOneID() {

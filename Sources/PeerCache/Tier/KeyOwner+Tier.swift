@@ -33,7 +33,7 @@ extension UntypedCache {
     /// thread, in caches without a tier.
     func whenTierKnows(_ key: HashedKey, _ next: @escaping @Sendable () -> Void) {
         guard let tier = tier?.tier else { return next() }
-        let waits = tier.state.withLock { $0.link.isUp && $0.ledger.wait(for: HeldKey(key, of: self), next) }
+        let waits = tier.state.withLock { !$0.link.isUnavailable && $0.ledger.wait(for: HeldKey(key, of: self), next) }
         guard waits else { return next() }
         tier.tell(peer)
     }
@@ -47,7 +47,7 @@ extension UntypedCache {
         guard let tier = tier?.tier else { return next() }
         let waits = tier.state.withLock { state in
             state.ledger.clear(index, upTo: stamp)
-            return state.link.isUp && state.ledger.wait(for: index, next)
+            return !state.link.isUnavailable && state.ledger.wait(for: index, next)
         }
         guard waits else { return next() }
         tier.tell(peer)
@@ -63,6 +63,7 @@ extension UntypedCache {
 extension Tier {
     /// What the store has of a key, unless that may be outdated. Nil: it could not be asked.
     fileprivate func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierAnswer? {
+        await waitForFirstAttempt()
         let held = HeldKey(key, of: cache)
         let asked = state.withLock { state -> (name: String, floor: TierFloor?)? in
             state.link.isUp && !state.ledger.covers(held) ? (name: state.name, floor: state.floors[cache.index]) : nil

@@ -45,6 +45,7 @@ final class Tier: Sendable {
     let tasks = TaskOwner(countMax: 65_536)
     private let timeout: Int64
     private let logger: Logger
+    private let linkChanges = ChangeSignal()
 
     /// For an attempt to connect, which has several round trips.
     private static let connectNanoseconds: Int64 = 1_000_000_000
@@ -119,6 +120,22 @@ final class Tier: Sendable {
 
     // MARK: The connection
 
+    /// Begins the first attempt to connect, and waits for its result.
+    ///
+    /// A peer calls this before it listens, so that a slow store delays only this peer's start and not the requests of other peers.
+    func start(_ core: LocalPeer) async {
+        // Calls that are waiting for the peer to start fail after `requestTimeout`, so leave them half of it.
+        let limit = min(Self.connectNanoseconds, core.configuration.requestTimeout.nanosecondsSaturating / 2)
+        tick(core)
+        await waitForFirstAttempt(until: ClusterClock.monotonicNanoseconds + limit)
+        if !Task.isCancelled { failed("it does not answer in time") { $0.link.isStarting } }
+    }
+
+    /// Waits until the first attempt to connect has succeeded or failed. ``tick(_:)`` fails an attempt that takes more than a second.
+    func waitForFirstAttempt(until deadline: Int64 = .max) async {
+        await linkChanges.wait(until: deadline) { !state.withLock { $0.link.isStarting } }
+    }
+
     /// Called every 100 ms.
     func tick(_ core: LocalPeer) {
         let now = ClusterClock.monotonicNanoseconds
@@ -151,6 +168,7 @@ final class Tier: Sendable {
                 return true
             }
             guard isConnected else { return }
+            linkChanges.notify()
             logger.info("the tier is connected")
             found(core)
             tell(core)
@@ -173,6 +191,7 @@ final class Tier: Sendable {
             defer { (state.calls, state.connecting) = ([:], nil) }
             return (Array(state.calls.values), state.connecting, state.ledger.releaseWaiters(), isNews)
         }
+        linkChanges.notify()
         for call in calls {
             if let task = call.task { tasks.cancel(task) }
             call.fail()

@@ -10,12 +10,17 @@ struct TierLink: Sendable {
     private var failures = 0
     /// The last outage that this peer has seen; without an end it lasts.
     private var lastOutage: (began: Int64, ended: Int64?)?
+    /// Whether the first attempt to connect has yet to succeed or fail.
+    private(set) var isStarting = true
 
     static let pauseMin: Int64 = 100_000_000, pauseMax: Int64 = 2_000_000_000
     /// A store that works for so long has recovered.
     private static let recovery: Int64 = 5_000_000_000
 
     var isUp: Bool { if case .up = phase { true } else { false } }
+
+    /// Whether the peer operates without the store. A link that is still starting is not in an outage.
+    var isUnavailable: Bool { !isUp && !isStarting }
 
     /// Whether to connect now. True once for each attempt.
     mutating func connects(at now: Int64) -> Bool {
@@ -29,6 +34,7 @@ struct TierLink: Sendable {
 
     mutating func connected(at now: Int64) {
         phase = .up(since: now)
+        isStarting = false
         lastOutage?.ended = now
     }
 
@@ -41,6 +47,7 @@ struct TierLink: Sendable {
         }
         let pause = min(Self.pauseMax, Self.pauseMin << Int64(min(failures, 10)))
         failures += 1
+        isStarting = false
         phase = .down(retryAt: now + pause / 2 + Int64(Double(pause / 2) * jitter))
     }
 
