@@ -12,6 +12,7 @@ extension CachePeer {
     package func beginAlone() {
         core.beginAlone()
         core.tasks.start { [weak core] in
+            if let core { await core.tier?.start(core) }
             while !Task.isCancelled, core?.keepHouseAlone() != nil { try? await Task.sleep(for: ClusterClock.untilNextTick) }
         }
     }

@@ -63,7 +63,8 @@ extension UntypedCache {
 extension Tier {
     /// What the store has of a key, unless that may be outdated. Nil: it could not be asked.
     fileprivate func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierAnswer? {
-        await waitForFirstAttempt()
+        // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
+        await waitUntilStarted()
         let held = HeldKey(key, of: cache)
         let asked = state.withLock { state -> (name: String, floor: TierFloor?)? in
             state.link.isUp && !state.ledger.covers(held) ? (name: state.name, floor: state.floors[cache.index]) : nil

@@ -47,8 +47,8 @@ final class Tier: Sendable {
     private let logger: Logger
     private let linkChanges = ChangeSignal()
 
-    /// For an attempt to connect, which has several round trips.
-    private static let connectNanoseconds: Int64 = 1_000_000_000
+    /// The time limit for an attempt to connect, in nanoseconds. It is at least a second, because an attempt takes several round trips.
+    private var connectTimeout: Int64 { max(timeout, 1_000_000_000) }
     /// Large values may take longer: bytes that must get through in a second.
     private static let bytesPerSecondMin: Int64 = 10_000_000
 
@@ -61,9 +61,6 @@ final class Tier: Sendable {
     }
 
     var isUp: Bool { state.withLock { $0.link.isUp } }
-
-    /// A minute ago or less: other peers may not have told the store everything yet.
-    var hadOutage: Bool { state.withLock { $0.link.outage(at: ClusterClock.monotonicNanoseconds) != nil } }
 
     /// Changes that the store has not heard of.
     var pendingCount: Int { state.withLock { $0.ledger.count } }
@@ -125,14 +122,20 @@ final class Tier: Sendable {
     /// A peer calls this before it listens, so that a slow store delays only this peer's start and not the requests of other peers.
     func start(_ core: LocalPeer) async {
         // Calls that are waiting for the peer to start fail after `requestTimeout`, so leave them half of it.
-        let limit = min(Self.connectNanoseconds, core.configuration.requestTimeout.nanosecondsSaturating / 2)
+        let limit = min(connectTimeout, core.configuration.requestTimeout.nanosecondsSaturating / 2)
         tick(core)
-        await waitForFirstAttempt(until: ClusterClock.monotonicNanoseconds + limit)
-        if !Task.isCancelled { failed("it does not answer in time") { $0.link.isStarting } }
+        await waitUntilStarted(deadline: ClusterClock.monotonicNanoseconds + limit)
+        // A slow attempt continues in the background, but calls no longer wait for it.
+        let waiters = state.withLock { state in
+            state.link.endStartup()
+            return state.link.isUp ? [] : state.ledger.releaseWaiters()
+        }
+        linkChanges.notify()
+        for waiter in waiters { waiter() }
     }
 
-    /// Waits until the first attempt to connect has succeeded or failed. ``tick(_:)`` fails an attempt that takes more than a second.
-    func waitForFirstAttempt(until deadline: Int64 = .max) async {
+    /// Waits until the first attempt to connect has ended, or ``start(_:)`` has stopped waiting for it.
+    func waitUntilStarted(deadline: Int64 = .max) async {
         await linkChanges.wait(until: deadline) { !state.withLock { $0.link.isStarting } }
     }
 
@@ -141,7 +144,7 @@ final class Tier: Sendable {
         let now = ClusterClock.monotonicNanoseconds
         let (isLate, connects) = state.withLock { state in
             let isLate =
-                state.calls.contains { $0.value.end < now } || state.link.connectingSince.map { now - $0 > Self.connectNanoseconds } == true
+                state.calls.contains { $0.value.end < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
             return (isLate, !isLate && !state.isStopped && state.link.connects(at: now))
         }
         if isLate { return failed("it does not answer in time") }

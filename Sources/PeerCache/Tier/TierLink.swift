@@ -10,7 +10,7 @@ struct TierLink: Sendable {
     private var failures = 0
     /// The last outage that this peer has seen; without an end it lasts.
     private var lastOutage: (began: Int64, ended: Int64?)?
-    /// Whether the first attempt to connect has yet to succeed or fail.
+    /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
 
     static let pauseMin: Int64 = 100_000_000, pauseMax: Int64 = 2_000_000_000
@@ -21,6 +21,8 @@ struct TierLink: Sendable {
 
     /// Whether the peer operates without the store. A link that is still starting is not in an outage.
     var isUnavailable: Bool { !isUp && !isStarting }
+
+    mutating func endStartup() { isStarting = false }
 
     /// Whether to connect now. True once for each attempt.
     mutating func connects(at now: Int64) -> Bool {

@@ -1,3 +1,4 @@
+import PeerCacheCore
 import PeerCacheTesting
 import Testing
 
@@ -12,9 +13,15 @@ import Testing
     enum PeerKind: CaseIterable, Sendable { case networked, alone }
 
     /// Runs `body` as soon as a new peer accepts calls. The peer's connection to the tier takes 200 ms to open.
-    private func withNewPeer(_ kind: PeerKind, _ body: (Cache<Int, String>) async throws -> Void) async throws {
-        let tier = CachePeerConfiguration.Tier.store(SlowToConnect(base: store), timeout: .seconds(5))
-        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { ($0.cluster, $0.tier) = ("startup", tier) }
+    /// - Parameter timeout: The tier's timeout. The default is long enough for a busy machine.
+    private func withNewPeer(
+        _ kind: PeerKind, timeout: Duration = .seconds(10), requestTimeout: Duration = .seconds(30),
+        _ body: (Cache<Int, String>) async throws -> Void
+    ) async throws {
+        let tier = CachePeerConfiguration.Tier.store(SlowToConnect(base: store), timeout: timeout)
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = {
+            ($0.cluster, $0.tier, $0.requestTimeout) = ("startup", tier, requestTimeout)
+        }
         switch kind {
         case .networked:
             try await withTestCluster(1, configure: configure) { try await body($0.peers[0].cache("c", key: Int.self, value: String.self)) }
@@ -66,7 +73,7 @@ import Testing
     func peerStartsWithoutAnUnavailableTier(kind: PeerKind, mode: BreakableStore.Mode) async throws {
         store.become(mode)
         defer { store.become(.works) }
-        try await withNewPeer(kind) { cache in
+        try await withNewPeer(kind, timeout: .milliseconds(200)) { cache in
             try await cache.expect(1, nil)
             try await cache.set(1, "in memory")
             try await cache.expect(1, "in memory")
@@ -75,15 +82,36 @@ import Testing
 
     /// The other peers would have to wait too if this one took over slots while it connects.
     @Test func peerConnectsBeforeItListens() async throws {
-        try await withNewPeer(.networked) { #expect($0.core.peer.tier?.isUp == true) }
+        let starting = Lock<CachePeer?>(nil)
+        defer { starting.withLock { $0 = nil } }
+        let tier = SlowToConnect(base: store) { #expect(starting.withLock { $0 }?.hasStarted == false) }
+        try await withTestCluster(1) {
+            ($0.tier, $0.requestTimeout) = (.store(tier, timeout: .seconds(10)), .seconds(30))
+        } prepare: { peer in
+            starting.withLock { $0 = peer }
+        } _: { _ in
+            #expect(store.connects == 1)
+        }
+    }
+
+    @Test(arguments: PeerKind.allCases) func shortRequestTimeoutEndsTheWaitButNotTheAttempt(kind: PeerKind) async throws {
+        store.become(.hangs)
+        try await withNewPeer(kind, requestTimeout: .seconds(1)) { cache in
+            try await eventually("the peer has stopped waiting") { cache.core.peer.tier?.state.withLock(\.link.isUnavailable) == true }
+            store.become(.works)
+            try await eventually("the tier is connected") { cache.core.peer.tier?.isUp == true }
+            #expect(store.connects == 1)
+        }
     }
 }
 
 private struct SlowToConnect: TierStore {
     let base: BreakableStore
+    var afterDelay: @Sendable () -> Void = {}
 
     func connect() async throws -> String {
         try await Task.sleep(for: .milliseconds(200))
+        afterDelay()
         return try await base.connect()
     }
 
