@@ -33,7 +33,9 @@ package enum FileDescriptors {
         return max(0, count - otherEntries)
     }
 
-    /// Whether the process was near its limit when it opened this descriptor. The system always assigns the lowest free number.
+    /// Whether the number of a new descriptor shows that the process is near its limit.
+    ///
+    /// The system assigns the lowest free number, so a high number is conclusive. A low number is not, because it may have been reused.
     static func isNearLimit(newDescriptor: CInt) -> Bool { limit.map { isNear(Int(newDescriptor), $0) } ?? false }
 
     /// Whether the process is near its limit now.

@@ -5,14 +5,14 @@ internal import PeerCacheCore
 /// Reacts before the process runs out of file descriptors, because the Swift runtime traps if it cannot open a file.
 ///
 /// A connection normally has a second descriptor (``DirectSocket``), which only lowers latency. Near the limit, the transport logs a warning
-/// and closes those descriptors.
+/// and closes those descriptors, and new connections do not get one.
 extension PeerTransport {
     private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
 
     /// Checks once per second until the transport stops, because the application and Redis clients use descriptors too.
     func monitorDescriptors() async {
         while !Task.isCancelled, !state.withLock({ $0.isStopped }) {
-            if FileDescriptors.isNearLimit { conserveDescriptors() }
+            if FileDescriptors.isNearLimit { conserveDescriptors() } else { state.withLock { $0.isNearDescriptorLimit = false } }
             try? await Task.sleep(for: ClusterClock.untilNextTick + .milliseconds(900))
         }
     }
@@ -25,7 +25,17 @@ extension PeerTransport {
         if isNearLimit == true { conserveDescriptors() }
     }
 
+    /// Returns a second descriptor for a new connection, if it may have one. Must be called on the channel's event loop.
+    func makeDirectSocket(for channel: any Channel) -> DirectSocket? {
+        // Direct writes would bypass TLS.
+        guard !usesTLS else { return nil }
+        // The number of the new descriptor is not a sufficient check, because a process near its limit can have low numbers free.
+        guard !state.withLock({ $0.isNearDescriptorLimit }) else { return nil }
+        return DirectSocket(channel)
+    }
+
     private func conserveDescriptors() {
+        state.withLock { $0.isNearDescriptorLimit = true }
         for connection in directory.everyConnection { connection.state.withLock { $0.direct = nil } }
         let now = ClusterClock.monotonicNanoseconds
         let shouldWarn = state.withLock { state in

@@ -54,6 +54,8 @@ package final class PeerTransport: Sendable {
         var shortageNotedAt: Int64?
         /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
         var descriptorWarningAt: Int64?
+        /// Whether the process was near its file descriptor limit at the last check.
+        var isNearDescriptorLimit = false
         /// Set while the advertised address is provisional.
         var provisionalListener: WildcardListener?
         /// Peers that a test has cut off from this one.

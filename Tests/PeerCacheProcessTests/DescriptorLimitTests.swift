@@ -51,11 +51,19 @@ import Testing
         #expect(!limited.text.contains(Self.warning))
 
         var clients: [RedisConnection] = []
-        for _ in try descriptors(of: limited).count..<Self.limit * 85 / 100 { clients.append(try await limited.connect()) }
+        for _ in try descriptors(of: limited).count..<Self.limit * 90 / 100 { clients.append(try await limited.connect()) }
         defer { for client in clients { client.close() } }
         try await eventually("the node warns") { limited.text.contains(Self.warning) }
         #expect(limited.text.contains("peercache.limit=\(Self.limit)"))
         try await eventually("the second descriptors are closed") { try duplicatedSockets(of: limited) == 0 }
+
+        // Free some low descriptor numbers, which the next connection will get. The node remains near its limit.
+        var ping = RedisCommands()
+        ping.append("PING")
+        for client in clients { _ = try await client.send(ping) }  // A reply shows that the node has accepted the connection.
+        let openCount = try descriptors(of: limited).count
+        for client in clients.prefix(4) { client.close() }
+        try await eventually("the node closes those connections") { try descriptors(of: limited).count <= openCount - 4 }
 
         let third = try NodeProcess(["--peers", seed])
         defer { third.end() }

@@ -105,8 +105,8 @@ extension PeerChannelHandler {
         guard role == .peer || owner.admitObserver() else { return fail(.foreign(.settings), saying: .idle, context) }
         timeout?.cancel()
         let connection = PeerConnection(
-            id: id, record: hello.record, role: role, channel: context.channel, sealer: sealer, usesTLS: owner.usesTLS, clock: owner.clock,
-            limits: owner.limits)
+            id: id, record: hello.record, role: role, channel: context.channel, sealer: sealer, usesTLS: owner.usesTLS,
+            direct: owner.makeDirectSocket(for: context.channel), clock: owner.clock, limits: owner.limits)
         phase = .open(connection)
         scheduleSweep(of: connection, context.eventLoop)
         owner.requestHandler.opened(connection)

@@ -83,7 +83,7 @@ package final class PeerConnection: Sendable {
     /// Event loop only.
     init(
         id: ConnectionID, record: MemberRecord, role: PeerRole = .peer, channel: any Channel, sealer: FrameSealer?, usesTLS: Bool,
-        clock: ClusterClock, limits: ConnectionLimits
+        direct: DirectSocket? = nil, clock: ClusterClock, limits: ConnectionLimits
     ) {
         self.id = id
         self.peer = record.id
@@ -96,8 +96,7 @@ package final class PeerConnection: Sendable {
         self.limits = limits
         state = Lock(
             State(
-                // What is written to the socket itself passes TLS by.
-                table: RequestTable(countMax: limits.requestsMax), direct: usesTLS ? nil : DirectSocket(channel),
+                table: RequestTable(countMax: limits.requestsMax), direct: direct,
                 heardNanoseconds: ClusterClock.monotonicNanoseconds))
         if record.hasLegacyTags { state.withLock { $0.frames = OutboundFrames(hasLegacyTags: true) } }
     }

@@ -16,9 +16,9 @@ import Testing
             let (owner, replica) = (cluster.peers[0].core, cluster.peers[1].core), rows = Self.rows(cluster.peers[1])
             let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.core.hash($0.keyBytes)) })
             let current = try #require(owner.directory.connection(to: replica.me))
-            // It never sends anything. With `usesTLS` it does not touch the socket either.
+            // It never sends anything.
             let replaced = PeerConnection(
-                id: .max, record: current.record, channel: current.channel, sealer: nil, usesTLS: true, clock: owner.clock,
+                id: .max, record: current.record, channel: current.channel, sealer: nil, usesTLS: false, clock: owner.clock,
                 limits: ConnectionLimits())
             owner.directory.add(replaced)
             owner.directory.retire(replaced.id)
