@@ -12,8 +12,8 @@ extension Settings {
 
     /// Variables of this package's manifest, scripts and tests, without the prefix. Each also covers longer names, such as `BENCH_SECRET`.
     private static let developmentVariables = [
-        "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "PAGES",
-        "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
+        "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
+        "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
     ]
     /// Variables in which this package's scripts take the path of a program. Any other value is probably meant as a setting.
     private static let programVariables = ["PEERCACHE_NODE", "PEERCACHE_REDIS_SERVER"]
