@@ -125,6 +125,7 @@ let tests: [Target] = [
         ]),
     .testTarget(name: "PeerCacheRedisTests", dependencies: ["PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")]),
     .testTarget(name: "PeerCacheHummingbirdTests", dependencies: ["PeerCacheHummingbird", "PeerCacheTesting", nio("NIOEmbedded")]),
+    .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node"]),
     // Programs written against released revisions. Like users' code, they see only the public API and get no special settings.
     .testTarget(
         name: "PeerCacheReleasedTests", dependencies: ["PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTesting", metricsTestKit],

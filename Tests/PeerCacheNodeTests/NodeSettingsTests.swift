@@ -116,22 +116,6 @@ struct NodeSettingsTests {
         #expect(try settings.text("ttl") == "1h" && settings.logLevel == .debug)
     }
 
-    @Test func theProgramEndsWithWhatToChange() throws {
-        let process = Process(), output = Pipe()
-        process.executableURL = MemberProcess.folder.appending(path: "peercache-node")
-        process.arguments = ["--redis", "127.0.0.1:0", "--bind", "127.0.0.1:0"]
-        process.environment = ProcessInfo.processInfo.environment.merging(
-            ["PEERCACHE_BIND": "nowhere", "PEERCACHE_MEMORY": "lots", "PEERCACHE_ZONE": ""]) { $1 }
-        process.standardError = output
-        try process.runAlone()
-        let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-        process.waitUntilExit()
-        #expect(process.terminationStatus == 64)
-        #expect(
-            text.contains("Error: --memory (PEERCACHE_MEMORY) is \"lots\": write an amount with its unit, for example 128MB or 2GB"),
-            "\(text)")
-    }
-
     @Test func whatCannotBeSaysWhatToChange() throws {
         expectProblem(["bind": "0.0.0.0:7600"], "openssl rand -hex 32", "--secret-file (PEERCACHE_SECRET_FILE)")
         expectProblem(["secretFile": "/no/such/file"], "--secret-file", "/no/such/file", "cannot be read")

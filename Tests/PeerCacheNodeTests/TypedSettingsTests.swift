@@ -72,7 +72,7 @@ final class TypedSettingsTests {
         _ = try settings([
             "PEERCACHE_SERVICE_HOST": "127.0.0.1", "PEERCACHE_SERVICE_PORT": "7600", "PEERCACHE_SERVICE_PORT_REDIS": "6379",
             "PEERCACHE_PORT": link, "PEERCACHE_PORT_7600_TCP": link, "PEERCACHE_PORT_7600_TCP_PROTO": "tcp", "PEERCACHE_REDIS_PORT": link,
-            "PEERCACHE_ADMIN_SERVICE_HOST": "127.0.0.1", "PEERCACHE_TESTS": "1", "PEERCACHE_CI": "1", "PEERCACHE_SEED": "7",
+            "PEERCACHE_ADMIN_SERVICE_HOST": "127.0.0.1", "PEERCACHE_OPTIMIZE": "1", "PEERCACHE_CI": "1", "PEERCACHE_SEED": "7",
             "PEERCACHE_FUZZ_TARGET": "wire",
             "PEERCACHE_NODE": ".build/debug/peercache-node", "PEERCACHE_TTL": "1h", "PATH": "/bin",
         ]).node
