@@ -1,4 +1,4 @@
-"""One `peercache-member` process (Tests/MemberProcess), and the line protocol on its standard input and output."""
+"""One `peercache-member` process (Tests/Integration/Sources), and the line protocol on its standard input and output."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Shows that each checker rejects a bad history and accepts a similar good one: python3 -m unittest discover Tests/Chaos"""
+"""Shows that each checker rejects a bad history and accepts a similar good one: python3 -m unittest discover Tests/Integration/Chaos"""
 
 import signal
 import unittest

@@ -1,7 +1,7 @@
 import Foundation
 import PeerCacheCore
 import PeerCacheTestTools
-import WireSamples
+import SharedWireSamples
 
 /// The first inputs: valid messages for the decoders, random choices for what draws its own.
 enum FuzzCorpus {

@@ -1,6 +1,6 @@
 import Foundation
 import PeerCacheCore
-import WireSamples
+import SharedWireSamples
 
 private let fixedTarget: FuzzTarget? = {
     guard let name = ProcessInfo.processInfo.environment["PEERCACHE_FUZZ_TARGET"], !name.isEmpty else { return nil }

@@ -1,7 +1,7 @@
 import NIOCore
 import PeerCacheCore
 import PeerCacheTransport
-import WireSamples
+import SharedWireSamples
 
 /// What is fuzzed. The first byte of an input chooses; `PEERCACHE_FUZZ_TARGET` fixes the choice.
 enum FuzzTarget: UInt8, CaseIterable {

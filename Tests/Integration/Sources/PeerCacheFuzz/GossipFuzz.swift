@@ -1,5 +1,5 @@
 import PeerCacheCore
-import WireSamples
+import SharedWireSamples
 
 /// A membership machine that hears decoded messages and evidence in any order: its bounds and its own record hold.
 enum GossipFuzz {

@@ -1,8 +1,8 @@
 import Foundation
 import PeerCache
 
-/// The caches of a typical web service, for the upgrade tests and the fault-injection test (`Tests/Chaos`). ``Commands`` offers each
-/// command to this type first. The key's prefix selects the cache:
+/// The caches of a typical web service, for the upgrade tests and the fault-injection test (`Tests/Integration/Chaos`).
+/// ``Commands`` offers each command to this type first. The key's prefix selects the cache:
 ///
 ///     get session… ID, set session… VALUE ID, remove session… ID
 ///     get counter… ID, increment counter… ID     `increment` answers with the new value

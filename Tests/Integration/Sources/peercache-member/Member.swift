@@ -7,7 +7,7 @@ import UnixSignals
 /// One peer in a process of its own, for tests that kill and stop processes. Prints a JSON object per line: what it listens at, then what
 /// happens to the membership, with the time. Leaves its cluster gracefully on SIGTERM; ends at once when its standard input does.
 ///
-/// It is compiled against the released revision, too (`Tests/Released/checkout`), so it uses only what is public there.
+/// It is compiled against the released revision, too (`Tests/Integration/Released`), so it uses only what is public there.
 ///
 ///     peercache-member HOST:PORT [SEED,SEED…] [NAME] [ADVERTISED-PORT]
 ///

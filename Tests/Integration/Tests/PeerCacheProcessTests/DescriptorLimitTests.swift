@@ -12,7 +12,7 @@ import Testing
 
     /// Writes a script next to the node that prints its process ID and then runs the node with the limit.
     private func makeWrapper() throws -> URL {
-        let wrapper = MemberProcess.folder.appending(path: "limited-node-\(UUID())")
+        let wrapper = Programs.folder.appending(path: "limited-node-\(UUID())")
         // NIO opens several descriptors per event loop, so the number of loops must not depend on the machine.
         let script = """
             #!/bin/sh

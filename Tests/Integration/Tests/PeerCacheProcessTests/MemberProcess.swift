@@ -31,7 +31,7 @@ final class MemberProcess: @unchecked Sendable {
     ///   - advertised: the port where others reach it, 0 for the one it listens at; with one, it has caches and answers what it is asked.
     ///   - namespace: a network namespace to run in.
     ///   - launcher: a command that is run in the namespace and then executes the program.
-    ///   - program: an executable beside the test bundle.
+    ///   - program: the name of an executable that ``Programs`` can find.
     ///   - clock: shifts what the process sees of the time.
     ///   - timeout: seconds that its operations wait for other peers; nil: the default.
     init(
@@ -39,7 +39,7 @@ final class MemberProcess: @unchecked Sendable {
         launcher: [String] = [], program: String = "peercache-member", clock: ShiftedClock? = nil, timeout: Int? = nil
     ) throws {
         self.name = name
-        let program = Self.folder.appending(path: program)
+        let program = Programs.url(of: program)
         let arguments = [address, seeds.joined(separator: ","), name] + (advertised.map { [String($0)] } ?? [])
         if let namespace {
             process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
@@ -75,14 +75,6 @@ final class MemberProcess: @unchecked Sendable {
     }
 
     deinit { end() }
-
-    /// Of the test bundle.
-    static var folder: URL {
-        let bundle = Bundle.allBundles.first { $0.bundlePath.hasSuffix(".xctest") } ?? Bundle.main
-        var folder = bundle.bundleURL
-        if folder.pathExtension == "xctest" { folder.deleteLastPathComponent() }
-        return folder
-    }
 
     private func heard(_ data: Data) {
         if let line = try? JSONDecoder().decode(Line.self, from: data) { return lines.withLock { $0.append(line) } }

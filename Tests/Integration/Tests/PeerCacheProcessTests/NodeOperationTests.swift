@@ -1,4 +1,3 @@
-#if Node
 import Foundation
 import NIOCore
 import NIOPosix
@@ -98,4 +97,3 @@ import Testing
         }
     }
 }
-#endif

@@ -13,9 +13,9 @@ final class NodeProcess: @unchecked Sendable {
     private let process = Process()
     private let log = Lock("")
 
-    /// - Parameter program: an executable beside the test bundle.
+    /// - Parameter program: the name of an executable that ``Programs`` can find.
     init(_ options: [String], program: String = "peercache-node") throws {
-        process.executableURL = MemberProcess.folder.appending(path: program)
+        process.executableURL = Programs.url(of: program)
         process.arguments = ["--bind", "127.0.0.1:0", "--redis", "127.0.0.1:0"] + options
         let output = Pipe(), reader = Unchecked(self)
         process.standardError = output

@@ -1,6 +1,5 @@
 import Foundation
 import PeerCacheCore
-import PeerCacheSimulation
 
 /// What callers at any member did to a cluster's caches, with their times.
 final class OperationRecorder: Sendable {

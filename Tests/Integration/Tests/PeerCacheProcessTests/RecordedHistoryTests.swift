@@ -1,16 +1,15 @@
 import Foundation
-import PeerCacheSimulation
 import PeerCacheTesting
+import SharedWireSamples
 import Testing
-import WireSamples
 
 /// How long members are hurt.
 private let seconds = min(3_600, max(1, ProcessInfo.processInfo.environment["PEERCACHE_CHAOS"].flatMap { Int($0) } ?? 12))
 
 /// Five processes behind proxies that disturb, while members are killed and stopped: what callers saw goes through the simulation's checker.
 ///
-/// `PEERCACHE_CHAOS=120 PEERCACHE_SEED=17 swift test --filter RecordedHistoryTests` disturbs for 120 seconds. A seed chooses who is hurt and
-/// when, and who calls what; the rest is up to the machine, so the same seed may find another history.
+/// `PEERCACHE_CHAOS=120 PEERCACHE_SEED=17 Tests/Integration/run --filter RecordedHistoryTests` disturbs for 120 seconds. The seed
+/// determines the faults and the calls, but not their timing, so the same seed may produce a different history.
 @Suite(.serialized, .timeLimit(.minutes(4 + seconds / 60)))
 struct RecordedHistoryTests {
     static let seeds = Seeds.chosen([UInt64.random(in: 0..<1_000_000)])

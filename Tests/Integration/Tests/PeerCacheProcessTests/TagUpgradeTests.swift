@@ -2,9 +2,7 @@ import Foundation
 import Testing
 
 /// Tags in a cluster of the released revision and this one.
-@Suite(
-    .serialized, .timeLimit(.minutes(4)),
-    .enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_RELEASED"] != nil, "Tests/run --all has it"))
+@Suite(.serialized, .timeLimit(.minutes(4)), .requiresReleasedPrograms)
 struct TagUpgradeTests {
     private static let keys = ["fast", "near", "strict"].flatMap { cache in (0..<12).map { "\(cache)\($0)" } }
 

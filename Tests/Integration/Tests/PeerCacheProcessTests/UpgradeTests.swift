@@ -1,14 +1,12 @@
 import Foundation
+import SharedWireSamples
 import Testing
-import WireSamples
 
 @testable import PeerCache
 
 /// Deploys that replace the released revision by this one, and back: processes of both are one cluster, and its callers notice nothing.
-/// `Tests/run --all` builds the released one (`Tests/Released/checkout`).
-@Suite(
-    .serialized, .timeLimit(.minutes(15)),
-    .enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_RELEASED"] != nil, "Tests/run --all has it"))
+/// `Tests/Integration/Released/build` builds the released programs.
+@Suite(.serialized, .timeLimit(.minutes(15)), .requiresReleasedPrograms)
 struct UpgradeTests {
     enum Revision: String { case released = "peercache-member-released", current = "peercache-member" }
 

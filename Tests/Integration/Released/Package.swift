@@ -1,0 +1,28 @@
+// swift-tools-version: 6.2
+import PackageDescription
+
+// Compiles the current `peercache-member` against the released revision of the library. The script `build` exports that revision first.
+let package = Package(
+    name: "Released",
+    platforms: [.macOS(.v15)],
+    dependencies: [
+        .package(path: "../../../.build-released/PeerCache"),
+        .package(url: "https://github.com/apple/swift-log.git", from: "1.11.0"),
+        .package(url: "https://github.com/swift-server/swift-service-lifecycle.git", from: "2.6.0"),
+    ],
+    targets: [
+        .target(name: "CClockShift"),
+        .executableTarget(
+            name: "peercache-member",
+            dependencies: [
+                "CClockShift",
+                .product(name: "PeerCache", package: "PeerCache"),
+                .product(name: "Logging", package: "swift-log"),
+                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
+            ],
+            swiftSettings: ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
+                .map { .enableUpcomingFeature($0) }),
+    ],
+    swiftLanguageModes: [.v6]
+)

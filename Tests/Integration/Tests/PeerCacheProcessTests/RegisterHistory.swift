@@ -1,0 +1,1 @@
+../../../Support/PeerCacheSimulation/RegisterHistory.swift
