@@ -1,4 +1,5 @@
 // swift-tools-version: 6.1
+import Foundation
 import PackageDescription
 
 // In CI those of the examples, too: the library is built once for both.
@@ -17,15 +18,18 @@ let package = Package(
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift.git", from: "0.2.0"),
     ],
     targets: [
+        // A symlink to the main package's `PeerCacheSimulation`, which is not a product. Target names must be unique across packages.
+        .target(name: "SharedSimulation", dependencies: [.product(name: "PeerCacheTesting", package: "PeerCache")], packageAccess: false),
+        // Exposes the library's stores and the simulator to the programs below.
+        .target(name: "PeerCacheBenchSupport", dependencies: ["SharedSimulation"], packageAccess: false),
         // What Swift does not see of the system: cores of threads, counters of connections.
         .target(name: "CBenchSystem"),
         .executableTarget(
             name: "peercache-bench",
             dependencies: [
-                "CBenchSystem",
+                "CBenchSystem", "PeerCacheBenchSupport",
                 .product(name: "PeerCache", package: "PeerCache"),
                 .product(name: "PeerCacheRedis", package: "PeerCache"),
-                .product(name: "PeerCacheBenchSupport", package: "PeerCache"),
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
                 .product(name: "NIOCore", package: "swift-nio"),
@@ -48,7 +52,7 @@ let package = Package(
         .executableTarget(
             name: "peercache-sim",
             dependencies: [
-                .product(name: "PeerCacheBenchSupport", package: "PeerCache"),
+                "PeerCacheBenchSupport",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ]),
     ],
@@ -59,4 +63,14 @@ let package = Package(
 let features = ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
 for target in package.targets where !target.name.hasPrefix("C") {
     target.swiftSettings = (target.swiftSettings ?? []) + features.map { .enableUpcomingFeature($0) }
+}
+
+// Two targets use the library's `package` declarations, so they are compiled under its package name instead of their own.
+// SwiftPM derives that name from the checkout's folder by turning it into a lowercase C identifier.
+let checkout = URL(fileURLWithPath: Context.packageDirectory).deletingLastPathComponent()
+let packageName = checkout.lastPathComponent.replacingOccurrences(of: #"\.git$"#, with: "", options: .regularExpression).lowercased()
+    .replacingOccurrences(of: #"^\d|\W"#, with: "_", options: .regularExpression)
+for target in package.targets where !target.packageAccess {
+    target.swiftSettings?.append(.unsafeFlags(["-package-name", packageName]))
+    if Context.environment["PEERCACHE_CI"] != nil { target.swiftSettings?.append(.unsafeFlags(["-warnings-as-errors"])) }
 }

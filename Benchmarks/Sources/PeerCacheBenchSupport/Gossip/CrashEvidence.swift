@@ -1,5 +1,5 @@
 internal import PeerCacheCore
-internal import PeerCacheSimulation
+internal import SharedSimulation
 
 /// Processes that are killed (kill -9), and what only looks like it.
 struct CrashEvidence {

@@ -1,4 +1,4 @@
-internal import PeerCacheSimulation
+internal import SharedSimulation
 
 /// Failure detection against its bars, in the simulator.
 public enum GossipBars {

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
-internal import PeerCacheSimulation
 internal import PeerCacheTestTools
+internal import SharedSimulation
 
 /// A cluster on the bench: settles, loses peers, and tells when who knew.
 final class GossipLab {

@@ -1,5 +1,5 @@
 internal import PeerCacheCore
-internal import PeerCacheSimulation
+internal import SharedSimulation
 
 /// Joins, leaves and large clusters: profile P on streams without loss.
 struct OtherScenarios {

@@ -1,5 +1,5 @@
 internal import PeerCacheCore
-internal import PeerCacheSimulation
+internal import SharedSimulation
 
 /// The host or the network of a peer is gone.
 struct SilentFailures {

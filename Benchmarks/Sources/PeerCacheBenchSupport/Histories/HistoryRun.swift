@@ -1,4 +1,4 @@
-internal import PeerCacheSimulation
+internal import SharedSimulation
 
 /// One simulated history of a cache: short ones of strict caches, which must be linearizable, and deploys of fast caches. See
 /// `SimulatedQuorum` and `SimulatedReplicas`.

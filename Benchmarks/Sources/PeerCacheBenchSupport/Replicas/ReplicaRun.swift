@@ -1,4 +1,4 @@
-internal import PeerCacheSimulation
+internal import SharedSimulation
 
 /// One simulated deploy: joins, leaves and, for some seeds, crashes while keys are written and read. See `SimulatedReplicas`.
 public struct ReplicaRun: Sendable {
