@@ -26,11 +26,11 @@ jobs:
           - name: arm64
             runner: ubuntu-24.04-arm
             image: swift:6.3-bookworm
-            command: Tests/run
+            command: Tests/run && Tests/Integration/run process network
           - name: x86-64, oldest supported Swift
             runner: ubuntu-24.04
             image: swift:6.2.0-noble
-            command: Tests/run
+            command: Tests/run && Tests/Integration/run process network
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     container:
@@ -62,6 +62,6 @@ jobs:
       - name: Build the library with its default traits
         run: swift build
       - name: Build and test
-        run: Tests/run
+        run: Tests/run && Tests/Integration/run
       - name: Run a cluster of nodes
         run: PEERCACHE_NODE=.build/debug/peercache-node Examples/run-cluster --check
