@@ -76,14 +76,17 @@ for target in cTargets { target.path = "Sources/C/\(target.name)" }
 
 // These modules import no NIO, Foundation, clock or source of randomness, so the simulator can run them.
 let pureModules: [Target] = [
-    .target(name: "PeerCacheCore", dependencies: ["CPeerWire", "CProtobufC", "CXXHash"])
+    .target(name: "PeerCacheCore", dependencies: ["CXXHash"]),
+    .target(name: "PeerCacheStore", dependencies: ["PeerCacheCore"]),
+    .target(name: "PeerCacheMembership", dependencies: ["PeerCacheCore", product("HeapModule", of: "swift-collections")]),
+    .target(name: "PeerCacheProtocol", dependencies: ["PeerCacheStore", "PeerCacheMembership", "CPeerWire", "CProtobufC"]),
 ]
 
 let modules: [Target] = [
     .target(
         name: "PeerCacheTransport",
         dependencies: sockets + [
-            "CLibcrypto", "CServiceRecords", "PeerCacheCore", nio("NIOTLS", trait: "TLS"),
+            "CLibcrypto", "CServiceRecords", "PeerCacheProtocol", nio("NIOTLS", trait: "TLS"),
             product("NIOSSL", of: "swift-nio-ssl", trait: "TLS"), product("Crypto", of: "swift-crypto", trait: "SwiftCrypto"),
             product("DequeModule", of: "swift-collections"),
         ]),
@@ -106,15 +109,19 @@ let modules: [Target] = [
         ]),
 ]
 
-let simulation = Target.target(name: "PeerCacheSimulation", dependencies: ["PeerCacheCore", "PeerCacheTestTools"])
+let simulation = Target.target(name: "PeerCacheSimulation", dependencies: ["PeerCacheProtocol", "PeerCacheTestTools"])
 let testSupport: [Target] = [
-    simulation, .target(name: "WireSamples", dependencies: ["PeerCacheCore"]), .target(name: "CAllocationCounter"),
+    simulation, .target(name: "WireSamples", dependencies: ["PeerCacheProtocol"]), .target(name: "CAllocationCounter"),
     .target(name: "CTestResolver"),
 ]
 for target in testSupport { target.path = "Tests/Support/\(target.name)" }
 
 let tests: [Target] = [
-    .testTarget(name: "PeerCacheCoreTests", dependencies: ["PeerCacheSimulation", "WireSamples", "CAllocationCounter"]),
+    .testTarget(name: "PeerCacheCoreTests", dependencies: ["PeerCacheTestTools", "WireSamples"]),
+    .testTarget(name: "PeerCacheStoreTests", dependencies: ["WireSamples", "PeerCacheTestTools", "CAllocationCounter"]),
+    .testTarget(name: "PeerCacheMembershipTests", dependencies: ["PeerCacheProtocol", "PeerCacheTestTools", "CAllocationCounter"]),
+    .testTarget(name: "PeerCacheProtocolTests", dependencies: ["PeerCacheSimulation", "WireSamples", "CAllocationCounter"]),
+    .testTarget(name: "PeerCacheSimulationTests", dependencies: ["PeerCacheSimulation"]),
     .testTarget(
         name: "PeerCacheTransportTests", dependencies: ["PeerCacheTransport", "PeerCacheTestTools", "WireSamples", "CTestResolver"]),
     .testTarget(

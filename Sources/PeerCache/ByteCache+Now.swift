@@ -1,5 +1,6 @@
 package import NIOCore
-internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// What this peer can do with keys that it owns, at once: for callers on event loops, to whom a task would cost more than the work. Fast caches

@@ -1,5 +1,7 @@
 package import NIOCore
 package import PeerCacheCore
+internal import PeerCacheMembership
+package import PeerCacheStore
 internal import PeerCacheTransport
 internal import Synchronization
 

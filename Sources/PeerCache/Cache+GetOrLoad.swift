@@ -1,5 +1,4 @@
 internal import NIOCore
-internal import PeerCacheCore
 internal import PeerCacheTransport
 
 extension Cache {

@@ -1,4 +1,3 @@
-internal import PeerCacheCore
 internal import PeerCacheTransport
 
 /// Removals that cannot fail: for what has changed in the data source.

@@ -1,4 +1,3 @@
-internal import PeerCacheCore
 internal import PeerCacheTransport
 
 extension Cache {

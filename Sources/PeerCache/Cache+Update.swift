@@ -1,5 +1,4 @@
 internal import NIOCore
-internal import PeerCacheCore
 
 extension Cache {
     /// Changes the value of a key at its owner, so that no other write comes between reading and writing it. Loads nothing.

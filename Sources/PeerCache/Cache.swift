@@ -1,6 +1,7 @@
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// A named, typed group of keys, spread over the peers of the cluster. Made by `cache(_:key:value:)` of ``CachePeer``;

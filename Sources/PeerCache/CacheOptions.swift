@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// How one cache behaves. Give a cache the same options on all peers.
 public struct CacheOptions: Sendable, Hashable {

@@ -1,6 +1,7 @@
 internal import Logging
 public import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
 internal import PeerCacheTransport
 public import ServiceLifecycle
 

@@ -2,7 +2,8 @@ public import Logging
 public import CoreMetrics
 public import NIOCore
 internal import NIOPosix
-internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheStore
 
 /// Settings of a ``CachePeer``. Every property has a default; if a setting is invalid, `CachePeer.init` throws an error with the reason.
 public struct CachePeerConfiguration: Sendable {

@@ -1,4 +1,7 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Where a key lives and how fresh it is, as one peer sees it.

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// Something that happened to the membership, as this peer sees it. See ``CachePeer/events``.
 public enum PeerEvent: Sendable, Hashable {

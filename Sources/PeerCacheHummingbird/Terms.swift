@@ -2,7 +2,7 @@
 internal import HTTPTypes
 internal import Hummingbird
 internal import PeerCache
-internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// For whom and for how long a response may be kept.
 struct Terms: Sendable, Hashable {

@@ -1,6 +1,7 @@
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// Chooses the address that this peer advertises.
 ///

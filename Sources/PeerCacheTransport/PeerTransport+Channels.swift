@@ -2,6 +2,8 @@ internal import Logging
 internal import NIOCore
 internal import NIOPosix
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 
 #if canImport(Glibc)
 internal import Glibc

@@ -1,5 +1,6 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// Runs discovery, which finds the addresses of other peers.
 extension PeerTransport {

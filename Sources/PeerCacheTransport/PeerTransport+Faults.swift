@@ -1,5 +1,6 @@
 internal import NIOCore
 package import PeerCacheCore
+internal import PeerCacheMembership
 
 /// What tests do to a living peer.
 extension PeerTransport {

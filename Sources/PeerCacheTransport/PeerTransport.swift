@@ -1,6 +1,8 @@
 internal import Logging
 internal import NIOCore
 package import PeerCacheCore
+package import PeerCacheMembership
+internal import PeerCacheProtocol
 
 /// The address to listen at is taken or not ours.
 package struct BindError: Error, Sendable {

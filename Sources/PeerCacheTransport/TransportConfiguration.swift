@@ -1,6 +1,8 @@
 package import Logging
 package import NIOCore
 package import PeerCacheCore
+package import PeerCacheMembership
+package import PeerCacheProtocol
 
 /// Finds addresses of other peers; failures are logged and asked again.
 package typealias DiscoverySource = @Sendable () async throws -> [PeerAddress]

@@ -5,6 +5,7 @@ import Logging
 import NIOCore
 import PeerCache
 import PeerCacheCore
+import PeerCacheStore
 import Testing
 
 @testable import PeerCacheHummingbird

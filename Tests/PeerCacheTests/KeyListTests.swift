@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTesting
 import Testing
 import WireSamples

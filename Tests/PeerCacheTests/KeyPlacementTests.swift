@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 extension AdminPage {
     // MARK: One peer

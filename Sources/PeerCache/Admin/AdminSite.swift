@@ -1,6 +1,6 @@
 internal import NIOCore
 internal import NIOHTTP1
-internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// What the admin port answers.

@@ -1,5 +1,6 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 extension CachePeerConfiguration {

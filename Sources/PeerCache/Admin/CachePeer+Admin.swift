@@ -1,6 +1,7 @@
 internal import NIOCore
 internal import NIOHTTP1
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 extension CachePeer {

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 #if canImport(FoundationEssentials)

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// What an operator should know first.
 struct Finding: Sendable, Hashable {

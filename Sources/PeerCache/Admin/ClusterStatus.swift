@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// What the admin pages show: every member, and what it tells of itself.
 struct ClusterStatus: Sendable {

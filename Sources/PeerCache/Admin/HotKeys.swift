@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// The keys that this process reads most, of a sample of its reads: Space-Saving (Metwally, Agrawal and El Abbadi, "Efficient Computation of
 /// Frequent and Top-k Elements in Data Streams", 2005). Counts are halved every 30 seconds, so that what was read much once makes room.

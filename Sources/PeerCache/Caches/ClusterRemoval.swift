@@ -1,4 +1,7 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// A removal that every member must acknowledge, such as `removeAll()` or `removeAll(tagged:)`.

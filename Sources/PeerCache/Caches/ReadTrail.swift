@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import Synchronization
 
 /// Where a read was answered.

@@ -1,5 +1,8 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 extension UntypedCache {

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// Listing keys: all members are asked for those of the next buckets. What a page says ends where the first of them stopped.

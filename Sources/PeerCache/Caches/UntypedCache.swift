@@ -2,6 +2,8 @@ internal import CoreMetrics
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 internal import Synchronization
 

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Requests to other peers about keys of the cache.

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Many keys at once: own ones from the own store, others in requests to their owners.

@@ -1,4 +1,7 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Remembers this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner crashes or is cut

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// Many writes at once: one request to each owner, and those alone that it leaves.

@@ -1,5 +1,4 @@
 internal import NIOCore
-internal import PeerCacheCore
 
 /// A value that every instance has: settings, prices, permissions. Made by ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
 public struct Everywhere<Value: Sendable>: Sendable {

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// The values that every instance has.

@@ -1,6 +1,8 @@
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 internal import Synchronization
 

@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 internal import Synchronization
 

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Claims, pages and digests for other peers.

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// The pairs of caches of which one replaces the other (``CacheOptions/replaces``). An invalidation of either cache also applies to the other.
 ///

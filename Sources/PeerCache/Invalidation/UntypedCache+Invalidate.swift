@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Removals that never fail. If one is not acknowledged, it is handed to ``PendingRemovals``, which retries it.

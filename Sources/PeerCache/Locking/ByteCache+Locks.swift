@@ -1,4 +1,5 @@
 package import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 
 /// The keys of one `lock`, `unlock` or `validate` request.
 struct KeyBatch: Sendable {

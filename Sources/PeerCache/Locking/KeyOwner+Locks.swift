@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// A transaction's lock on keys at their owner. It is a lease, so a caller that crashes or stalls cannot block the keys for long.

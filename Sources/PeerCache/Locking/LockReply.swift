@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// The value of the reply to a `lock` request: the owner's value size limit, followed by the state of each key that it has locked.
 struct LockReply {

@@ -1,5 +1,6 @@
 internal import NIOCore
 package import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// The keys of one cache that a transaction has locked at their owners, or at their voters if the cache is strict

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// Takes and awaits the key locks of a strict cache, on behalf of ``LockedKeys`` and single-key commands (`Protocol.md, "Key locks"`).

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// One metric of the library: its name, what it means, and where its samples come from. ``all`` is the only list of them: the page `/metrics`,

@@ -1,5 +1,6 @@
 internal import CoreMetrics
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// What the peer measures beside its counters. What is published of it, and under which names, is in ``Metric/all``.

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// The part of an object in the near store that does not depend on the type of its value.

@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Measures how often near hits are stale: one hit in so many is noted with the stamp of its copy, and within 100 ms or so the key's owner is

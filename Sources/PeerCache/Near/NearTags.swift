@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import Synchronization
 
 /// The tags of a near-cache entry. A hit checks them against the peer's ``TagRemovalLog``, so a tag removal does not have to find the entries.

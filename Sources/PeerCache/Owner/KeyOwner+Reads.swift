@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 // Tells replicas which keys their owner serves, so that they do not evict them (`Protocol.md, "Isolation of caches"`).

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// The right to load a key, which its owner gives to one caller for all who wait there. The caller ends it with ``UntypedCache/end(_:of:_:)``.

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// One attempt of a strict read or write under one placement: asks the voters, this peer among them, and does what the pure ``QuorumRead`` or

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// A strict cache: every peer reads and writes with a quorum of the key's voters; only loads go to the owner

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import Synchronization
 
 /// The slots on which this peer votes for the strict caches of one scheme. The ``VoterDriver`` publishes them, and requests read them

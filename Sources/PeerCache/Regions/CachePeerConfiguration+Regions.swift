@@ -1,6 +1,5 @@
 internal import CoreMetrics
 internal import Logging
-internal import PeerCacheCore
 internal import PeerCacheTransport
 
 extension CachePeerConfiguration {

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// What an observer of another region's cluster says there. The caches are those of this region; keys have the same hashes in all regions.

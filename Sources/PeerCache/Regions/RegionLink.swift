@@ -1,5 +1,7 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Tells another region what is written in this one, so that it drops what it holds of that. An observer of the cluster there finds the keys' owners,

@@ -1,5 +1,8 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// What a peer tells other regions: the keys that were written to it as their owner, and what others wrote that died before they could tell it

@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// What other regions ask, and what members of this one leave to be told there.

@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Requests about keys of fast caches: each becomes a call of the ``KeyOwner``, and its result an answer. On the connection's event loop: what waits

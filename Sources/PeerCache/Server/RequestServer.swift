@@ -1,6 +1,9 @@
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Answers the requests of other peers on their connection's event loop. A store hit needs neither task nor copy: the value goes from the

@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// What the tier, or another region, has not been told yet: keys that have changed, without their values, and caches that were cleared. A pure value.
 struct ChangeLedger: Sendable {

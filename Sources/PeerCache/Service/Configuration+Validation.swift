@@ -1,6 +1,8 @@
 internal import NIOCore
 internal import NIOPosix
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// The checked form of a configuration.

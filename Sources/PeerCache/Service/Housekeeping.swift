@@ -1,5 +1,8 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// What a peer does ten times a second: it drops what has expired, ends loads that are too late, and once a second reports metrics.

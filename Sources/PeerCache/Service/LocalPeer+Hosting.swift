@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// Fast caches that only other peers have registered: this one keeps and serves their values all the same, as the key's place says, and has no loader

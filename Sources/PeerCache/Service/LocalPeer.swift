@@ -1,5 +1,8 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 internal import Synchronization
 

@@ -1,5 +1,6 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheMembership
 internal import PeerCacheTransport
 
 /// Log lines of membership events: members that come and go as info, what needs somebody's attention as warnings, the rest as debug.

@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
 /// Who owns what, as this peer sees it now. Immutable; replaced as a whole.

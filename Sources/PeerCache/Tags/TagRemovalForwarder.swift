@@ -1,4 +1,7 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Brings tag removals to the peers that the caller of a removal does not contact: those that are joining, leaving or believed dead.

@@ -1,4 +1,7 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// Tag removal as the calling peer and its own store see it (`Protocol.md, "Tags"`).

@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// A cache's part of the tier.

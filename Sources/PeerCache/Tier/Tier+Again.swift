@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// What the store is told although nothing has changed here.

@@ -1,5 +1,6 @@
 internal import Logging
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import PeerCacheTransport
 
 /// A peer's way to the store behind the cluster (`Tier.md`): the connection, what runs there, and what it has not been told yet. Only this part

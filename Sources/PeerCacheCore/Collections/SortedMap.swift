@@ -1,60 +1,65 @@
 /// A dictionary whose order is that of its keys: nothing a machine does may depend on hashing.
 ///
 /// Two arrays, so that all values are at hand without a copy. Lookup O(log n), insertion and removal O(n).
-struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
-    private(set) var keys: [Key] = []
-    private(set) var values: [Value] = []
+@usableFromInline
+package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
+    @usableFromInline var keyStorage: [Key] = []
+    @usableFromInline var valueStorage: [Value] = []
 
-    var count: Int { keys.count }
-    var isEmpty: Bool { keys.isEmpty }
+    @inlinable package init() {}
 
-    subscript(_ key: Key) -> Value? {
+    @inlinable package var keys: [Key] { keyStorage }
+    @inlinable package var values: [Value] { valueStorage }
+    @inlinable package var count: Int { keyStorage.count }
+    @inlinable package var isEmpty: Bool { keyStorage.isEmpty }
+
+    @inlinable package subscript(_ key: Key) -> Value? {
         get {
             let index = position(of: key)
-            return index < keys.count && keys[index] == key ? values[index] : nil
+            return index < keyStorage.count && keyStorage[index] == key ? valueStorage[index] : nil
         }
         set {
             let index = position(of: key)
-            let isHeld = index < keys.count && keys[index] == key
+            let isHeld = index < keyStorage.count && keyStorage[index] == key
             switch (isHeld, newValue) {
-            case (true, let value?): values[index] = value
+            case (true, let value?): valueStorage[index] = value
             case (false, let value?):
-                keys.insert(key, at: index)
-                values.insert(value, at: index)
+                keyStorage.insert(key, at: index)
+                valueStorage.insert(value, at: index)
             case (true, nil):
-                keys.remove(at: index)
-                values.remove(at: index)
+                keyStorage.remove(at: index)
+                valueStorage.remove(at: index)
             case (false, nil): break
             }
         }
     }
 
     /// Changes a held value in place, without a copy. Nil: the key is not held.
-    @discardableResult mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {
+    @discardableResult package mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {
         let index = position(of: key)
-        guard index < keys.count, keys[index] == key else { return nil }
-        return body(&values[index])
+        guard index < keyStorage.count, keyStorage[index] == key else { return nil }
+        return body(&valueStorage[index])
     }
 
-    func contains(_ key: Key) -> Bool {
+    @inlinable package func contains(_ key: Key) -> Bool {
         let index = position(of: key)
-        return index < keys.count && keys[index] == key
+        return index < keyStorage.count && keyStorage[index] == key
     }
 
     /// Changes every value in place, in key order.
-    mutating func updateAll(_ change: (Key, inout Value) -> Void) {
-        for index in keys.indices { change(keys[index], &values[index]) }
+    @inlinable package mutating func updateAll(_ change: (Key, inout Value) -> Void) {
+        for index in keyStorage.indices { change(keyStorage[index], &valueStorage[index]) }
     }
 
-    mutating func removeAll(where isGone: (Key, Value) -> Bool) {
-        let kept = keys.indices.filter { !isGone(keys[$0], values[$0]) }
-        guard kept.count < keys.count else { return }
-        keys = kept.map { keys[$0] }
-        values = kept.map { values[$0] }
+    @inlinable package mutating func removeAll(where isGone: (Key, Value) -> Bool) {
+        let kept = keyStorage.indices.filter { !isGone(keyStorage[$0], valueStorage[$0]) }
+        guard kept.count < keyStorage.count else { return }
+        keyStorage = kept.map { keyStorage[$0] }
+        valueStorage = kept.map { valueStorage[$0] }
     }
 
     /// The first index whose key is not below `key`.
-    func position(of key: Key) -> Int { keys.partitioningIndex { $0 >= key } }
+    @inlinable package func position(of key: Key) -> Int { keyStorage.partitioningIndex { $0 >= key } }
 }
 
 extension RandomAccessCollection where Index == Int {

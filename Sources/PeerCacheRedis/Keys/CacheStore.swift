@@ -1,6 +1,7 @@
 internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
+internal import PeerCacheStore
 internal import Synchronization
 
 /// A cache of the peer as the commands see it.

@@ -1,6 +1,7 @@
 internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// Translates between the expiry that clients see and the time to live in the cache.
 ///

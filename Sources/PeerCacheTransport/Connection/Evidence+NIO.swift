@@ -1,6 +1,6 @@
 internal import NIOCore
 internal import NIOPosix
-internal import PeerCacheCore
+internal import PeerCacheMembership
 
 #if canImport(Glibc)
 internal import Glibc

@@ -1,5 +1,6 @@
 package import NIOCore
-package import PeerCacheCore
+internal import PeerCacheCore
+package import PeerCacheProtocol
 
 /// Cuts a stream of bytes into frames: 4 bytes of length, big endian, then the payload, which may be encrypted. The length is checked before anything
 /// is kept.

@@ -1,6 +1,7 @@
 internal import DequeModule
 internal import NIOCore
-internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 
 /// Gossip that waits for the socket, ahead of everything else. A value type under the connection's lock.
 struct GossipLane {

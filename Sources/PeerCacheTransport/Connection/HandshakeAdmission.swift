@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// Bounds what strangers can cost before they have proved that they know the secret.
 ///

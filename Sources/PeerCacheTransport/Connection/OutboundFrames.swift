@@ -1,6 +1,7 @@
 internal import DequeModule
 package import NIOCore
-package import PeerCacheCore
+package import PeerCacheMembership
+package import PeerCacheProtocol
 
 /// Frames that wait for the next flush: items are encoded in place, many to a frame. A value type under the connection's lock.
 package struct OutboundFrames {

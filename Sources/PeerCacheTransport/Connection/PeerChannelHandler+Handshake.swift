@@ -1,5 +1,7 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 
 /// From the first byte to the established connection.
 extension PeerChannelHandler {

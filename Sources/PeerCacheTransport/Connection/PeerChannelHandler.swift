@@ -1,5 +1,6 @@
 internal import NIOCore
-internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 
 /// One channel: handshake, hello, then frames. Nothing behind the handshake is looked at before it has succeeded.
 final class PeerChannelHandler: ChannelInboundHandler {

@@ -1,6 +1,7 @@
 internal import DequeModule
 internal import NIOCore
-package import PeerCacheCore
+internal import PeerCacheCore
+package import PeerCacheMembership
 
 /// What leaves the connection, in which order, and how it ends.
 extension PeerConnection {

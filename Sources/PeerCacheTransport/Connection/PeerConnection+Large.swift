@@ -1,6 +1,7 @@
 internal import DequeModule
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 
 /// Values above ``WireLimits/chunkBytes``. Both ends have limited memory for them, so a sender waits in line until there is room.
 extension PeerConnection {

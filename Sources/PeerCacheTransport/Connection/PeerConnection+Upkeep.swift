@@ -1,6 +1,7 @@
 internal import DequeModule
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 
 /// What ends calls, and the connection itself, when the other side is silent, slow or gone.
 extension PeerConnection {

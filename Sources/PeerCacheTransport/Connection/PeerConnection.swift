@@ -1,6 +1,8 @@
 internal import DequeModule
 package import NIOCore
 package import PeerCacheCore
+package import PeerCacheMembership
+package import PeerCacheProtocol
 internal import Synchronization
 
 /// One authenticated connection to a peer, used by both sides for calls, copies and gossip.

@@ -1,4 +1,5 @@
 package import PeerCacheCore
+package import PeerCacheProtocol
 
 /// Serves the requests of other peers. Called on event loops: answer at once or hand the work to a task.
 package protocol PeerRequestHandler: Sendable {

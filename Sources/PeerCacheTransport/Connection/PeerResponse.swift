@@ -1,5 +1,7 @@
 package import NIOCore
 package import PeerCacheCore
+package import PeerCacheProtocol
+package import PeerCacheStore
 
 /// Why a call to a peer did not bring an answer.
 package enum PeerCallError: Error, Hashable, Sendable {

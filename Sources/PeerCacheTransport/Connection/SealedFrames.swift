@@ -1,5 +1,6 @@
 package import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 
 /// Encrypts what leaves on one connection: Handshake.md, "Frames".
 ///

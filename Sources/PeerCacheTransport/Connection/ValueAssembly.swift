@@ -1,5 +1,6 @@
 package import NIOCore
-package import PeerCacheCore
+internal import PeerCacheCore
+package import PeerCacheProtocol
 
 /// Puts values together that travel in chunks. Confined to the connection's event loop.
 ///

@@ -1,4 +1,5 @@
 package import PeerCacheCore
+internal import PeerCacheMembership
 
 /// The established connections by peer.
 package final class ConnectionDirectory: Sendable {

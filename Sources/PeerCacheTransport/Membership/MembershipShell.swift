@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// Drives the pure `GossipMachine`: one event loop feeds it, carries out its effects in order and keeps its timer.
 final class MembershipShell: Sendable {

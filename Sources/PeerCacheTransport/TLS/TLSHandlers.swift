@@ -1,5 +1,5 @@
 internal import NIOCore
-internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// The other end is no peer of this cluster, or takes this one for none.
 struct LinkRefusal: Error {

@@ -1,6 +1,7 @@
 import NIOCore
 import PeerCache
 import PeerCacheCore
+import PeerCacheStore
 import Testing
 
 @testable import PeerCacheRedis

@@ -1,5 +1,4 @@
 import Foundation
-import PeerCacheCore
 import Testing
 
 @testable import PeerCache

@@ -1,4 +1,3 @@
-import PeerCacheCore
 import Testing
 
 @testable import PeerCache

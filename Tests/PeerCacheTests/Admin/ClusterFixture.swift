@@ -1,4 +1,6 @@
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTesting
 
 @testable import PeerCache

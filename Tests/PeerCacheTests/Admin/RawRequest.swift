@@ -1,5 +1,4 @@
 import Foundation
-import PeerCacheCore
 import WireSamples
 
 /// Sends bytes to a port of this machine and reads what comes until the other side closes. Blocking: by ``ask(_:_:)``, on a thread of its own.

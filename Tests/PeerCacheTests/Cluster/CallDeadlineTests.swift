@@ -2,6 +2,8 @@ import Dispatch
 import NIOCore
 import NIOPosix
 import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 

@@ -1,4 +1,3 @@
-import PeerCacheCore
 import PeerCacheTesting
 import Testing
 

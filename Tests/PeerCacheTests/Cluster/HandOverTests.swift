@@ -3,6 +3,7 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheCore
+@testable import PeerCacheProtocol
 
 /// Peers that come and go take the entries along.
 struct HandOverTests {

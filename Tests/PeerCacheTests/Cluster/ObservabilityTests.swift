@@ -2,6 +2,8 @@ import Foundation
 import Logging
 import MetricsTestKit
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -1,5 +1,6 @@
 @testable import PeerCache
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -2,6 +2,8 @@ import NIOCore
 import NIOPosix
 import PeerCache
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -1,5 +1,6 @@
 import Logging
 import PeerCacheCore
+import PeerCacheMembership
 import ServiceLifecycle
 import Testing
 

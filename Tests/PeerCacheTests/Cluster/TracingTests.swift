@@ -1,6 +1,5 @@
 #if Tracing
 import InMemoryTracing
-import PeerCacheCore
 import Testing
 import Tracing
 

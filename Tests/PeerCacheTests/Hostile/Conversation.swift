@@ -1,7 +1,7 @@
 import Foundation
 import NIOCore
 import NIOPosix
-import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTransport
 
 /// One connection of an attacker: shakes hands as a peer would, says hello, sends what it is given, and tells how it ended.

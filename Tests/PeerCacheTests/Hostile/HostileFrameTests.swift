@@ -1,6 +1,8 @@
 import Foundation
 import PeerCache
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples

@@ -1,7 +1,6 @@
 import Foundation
 import MetricsTestKit
 import NIOCore
-import PeerCacheCore
 import Testing
 import WireSamples
 

@@ -1,5 +1,4 @@
 import Logging
-import PeerCacheCore
 import PeerCacheTesting
 import Testing
 

@@ -1,5 +1,5 @@
 @testable import PeerCache
-import PeerCacheCore
+import PeerCacheStore
 import PeerCacheTesting
 import Synchronization
 import Testing

@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheStore
 import Testing
 
 @testable import PeerCache

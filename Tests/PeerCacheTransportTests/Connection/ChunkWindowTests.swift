@@ -1,5 +1,8 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 import WireSamples

@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples

@@ -1,6 +1,9 @@
 import Foundation
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 import WireSamples

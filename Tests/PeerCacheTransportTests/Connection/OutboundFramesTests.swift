@@ -1,5 +1,7 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTestTools
 import PeerCacheTransport
 import Testing

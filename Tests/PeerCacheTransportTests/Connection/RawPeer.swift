@@ -1,6 +1,8 @@
 import Foundation
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 import WireSamples
 

@@ -2,6 +2,8 @@ import Logging
 import NIOCore
 import NIOPosix
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTestTools
 import PeerCacheTransport
 import Testing

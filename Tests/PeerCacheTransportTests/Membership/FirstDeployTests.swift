@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 

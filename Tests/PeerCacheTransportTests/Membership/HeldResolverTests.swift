@@ -1,5 +1,6 @@
 import CTestResolver
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 

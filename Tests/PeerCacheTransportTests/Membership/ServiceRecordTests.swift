@@ -1,5 +1,6 @@
 import Foundation
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 

@@ -2,6 +2,7 @@ import Foundation
 import NIOCore
 import NIOPosix
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 import WireSamples

@@ -3,6 +3,8 @@ import Foundation
 import Logging
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -1,4 +1,4 @@
-package import PeerCacheCore
+package import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// A short history of a strict cache: which faults are on, and how strong.

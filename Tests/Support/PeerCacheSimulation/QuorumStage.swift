@@ -1,4 +1,6 @@
 package import PeerCacheCore
+package import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// A strict cache whose schedule a test writes out: nothing arrives and no time passes but what the test lets. Stores, machines, reads and
 /// writes are the library's own, as in ``SimulatedQuorum``.

@@ -1,4 +1,5 @@
-package import PeerCacheCore
+package import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// How messages travel: all on streams, or probes and gossip as messages of their own that may get lost.

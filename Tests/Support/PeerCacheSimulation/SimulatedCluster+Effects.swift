@@ -1,4 +1,6 @@
-package import PeerCacheCore
+internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 
 /// What a machine wants done.
 extension SimulatedCluster {

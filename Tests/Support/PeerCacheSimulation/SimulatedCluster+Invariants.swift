@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// What must never happen, looked at after every input.
 extension SimulatedCluster {

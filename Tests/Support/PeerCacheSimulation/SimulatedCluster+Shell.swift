@@ -1,4 +1,6 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// What the shell does around a machine: connections, codec, clock, timer.

@@ -1,4 +1,6 @@
 package import PeerCacheCore
+package import PeerCacheMembership
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// A cluster on virtual time: the gossip machine of every peer, the wire codec on every message, a network that misbehaves.

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// Instances that share one value, on virtual time: they join, leave, are killed while one reloads, are cut off and come back. What each decides is the

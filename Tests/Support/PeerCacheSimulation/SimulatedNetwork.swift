@@ -1,4 +1,3 @@
-internal import PeerCacheCore
 internal import PeerCacheTestTools
 
 /// Hosts and what is between them, on virtual time: packets with latency and loss, streams made of packets, messages alone.

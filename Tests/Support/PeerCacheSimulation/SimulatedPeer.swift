@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// A process: one machine and what its shell would hold.
 final class SimulatedPeer {

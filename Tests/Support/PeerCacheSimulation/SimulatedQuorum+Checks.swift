@@ -1,4 +1,4 @@
-import PeerCacheCore
+internal import PeerCacheProtocol
 
 /// What must be true in the end.
 extension SimulatedQuorum {

@@ -1,4 +1,4 @@
-import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// Who is there, and who knows of it.

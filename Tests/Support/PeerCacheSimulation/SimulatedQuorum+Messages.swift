@@ -1,4 +1,5 @@
-import PeerCacheCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// The network.

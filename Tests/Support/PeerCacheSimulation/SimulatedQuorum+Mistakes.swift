@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// Mistakes that a voter machine could make. The machine is the library's own: what it tells, takes in and remembers is changed from outside.
 extension SimulatedQuorum {

@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Callers: what the library's strict caches do, driven by the same reads and writes.

@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Anti-entropy between voters. Here they need not differ, and what they send each other arrives however late.

@@ -1,4 +1,6 @@
-import PeerCacheCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Peers with real stores, voter machines, quorum reads and writes and the wire codec on virtual time: a short history of a strict cache

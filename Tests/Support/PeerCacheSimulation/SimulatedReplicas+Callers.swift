@@ -1,4 +1,4 @@
-import PeerCacheCore
+internal import PeerCacheProtocol
 
 /// Callers: the library's ``CallerOperation`` decides whom they ask, how long they wait, and when they give up.
 extension SimulatedReplicas {

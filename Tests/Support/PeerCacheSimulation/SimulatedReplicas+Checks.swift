@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// What has to hold in the end, and when somebody crashes.
 extension SimulatedReplicas {

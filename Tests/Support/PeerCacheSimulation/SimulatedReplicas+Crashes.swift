@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Writes that several holders confirm, crashes of their owners, and the callers' journals: the library's `CallerJournal` and `CopyProgress`, driven

@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 
 /// Drives each peer's ``OwnershipLease``, as the library's `LeaseKeeper` does.
 extension SimulatedReplicas {

@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Loads at the owner and at callers, loaders that fail, and expired values that stand in for them.

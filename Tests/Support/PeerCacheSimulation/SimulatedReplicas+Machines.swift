@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// Carries the messages of each peer's ``ReplicaMachine``, which ``SlotExchange`` writes and reads.
 extension SimulatedReplicas {

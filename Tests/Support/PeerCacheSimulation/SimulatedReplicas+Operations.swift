@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Callers and owners of fast caches. What an owner does is decided by the library's ``OwnerWrite``, what a

@@ -1,4 +1,5 @@
-import PeerCacheCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// A peer stands still, as a stopped process does: the others declare it dead and go on without it. When it is back it knows of nothing, and has

@@ -1,4 +1,3 @@
-import PeerCacheCore
 internal import PeerCacheTestTools
 
 /// Faults that must lose no session and no increment. They come one at a time, each after the cluster has settled.

@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Removing by tag: first the data source changes every key of a tag, then the tag is removed on all members, in two rounds. No read that begins

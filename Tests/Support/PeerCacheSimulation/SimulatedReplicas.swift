@@ -1,4 +1,6 @@
-package import PeerCacheCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+package import PeerCacheStore
 internal import PeerCacheTestTools
 
 /// Simulates a cluster with primary-backup caches on virtual time. A history is a pure function of its scenario.

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 
 /// What travels on a stream, each whole: the handshake, frames, the end.
 enum StreamPayload {

@@ -1,4 +1,6 @@
 package import PeerCacheCore
+package import PeerCacheMembership
+package import PeerCacheProtocol
 
 /// A message of a frame in memory of its own, so that what was sent can be compared with what was decoded.
 package enum OwnedMessage: Hashable, Sendable {

@@ -1,4 +1,7 @@
 package import PeerCacheCore
+package import PeerCacheMembership
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// Draws messages whose fields are random, often at their limits. Everything repeats from the generator.
 package struct RandomMessages {

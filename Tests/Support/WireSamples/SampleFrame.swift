@@ -1,4 +1,4 @@
-package import PeerCacheCore
+package import PeerCacheProtocol
 
 /// Builds and reads single frames.
 package enum SampleFrame {

@@ -1,0 +1,139 @@
+package import PeerCacheCore
+
+/// Decides whom the caller of a primary-backup cache asks about a key, how long it waits, and when it gives up (`Protocol.md, "Fast caches"`).
+///
+/// An operation has one ``deadline``. Retries, redirects and placement changes never extend it. This is a pure state machine that both the
+/// library and the simulator drive. All times are monotonic nanoseconds.
+package struct CallerOperation: Sendable {
+    package enum Kind: Hashable, Sendable {
+        /// - Parameters:
+        ///   - loads: Whether the caller can load the value itself.
+        ///   - isPatient: Whether the read throws if no peer answers. It then waits for a successor as long as a write does.
+        case read(loads: Bool, isPatient: Bool = false)
+        /// A write is sent again if its outcome is unknown.
+        case write
+        /// An update is not sent again if its outcome is unknown, because it could take effect twice.
+        case change
+    }
+
+    package enum Step: Hashable, Sendable {
+        /// Ask the key's owner, which may be this peer.
+        case ask(PeerID)
+        /// Read from the replicas, because the owner does not answer.
+        case askCopies(of: PeerID)
+        /// Wait for a new placement, or for a connection to the given peer.
+        case wait(for: PeerID?, nanoseconds: Int64)
+        /// End a read with this peer's loader, if it has one.
+        case load
+        case fail
+    }
+
+    package enum Event: Hashable, Sendable {
+        case begins
+        /// The peer does not own the key, or does not serve its slot yet. `isAgreed` tells whether it has the same placement.
+        case refused(isAgreed: Bool)
+        /// This peer owns the key but is not authoritative, and waiting for that to change is not worthwhile.
+        case notAuthoritative
+        /// No response arrived. `mayHaveWritten` tells whether the request could have changed the key.
+        case unanswered(Silence, mayHaveWritten: Bool = false)
+        /// By the owner's clock, the request arrived after its deadline. The response has corrected this peer's clock.
+        case tooLate
+        /// Another write came between the two steps of an update.
+        case overtaken
+        /// No replica has the key. `isReached` tells whether there was a connection to the owner recently.
+        case heldNowhere(isReached: Bool)
+        /// A wait has ended. `hasCome` is false if it timed out.
+        case waited(hasCome: Bool)
+    }
+
+    package enum Silence: Hashable, Sendable {
+        /// There was no connection, so nothing was sent.
+        case unreachable
+        /// The connection closed before the response arrived.
+        case closed
+        /// The request timed out.
+        case silent
+    }
+
+    private static let millisecond: Int64 = 1_000_000
+    /// A takeover needs a few round trips, so a very short `requestTimeout` would fail every call that meets one. This is also how long a
+    /// read waits for a takeover before it runs its own loader.
+    package static let minimumTimeout = 1_000 * millisecond
+    /// Most clusters replace a killed owner in this time.
+    private static let typicalFailover = 300 * millisecond
+    /// The limit on unanswered writes, in case it is the write that crashes the owners.
+    private static let maxUnanswered = 3
+
+    private let kind: Kind
+    private let startedAt: Int64
+    package let deadline: Int64
+    private var asked: PeerID?
+    /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
+    private var stepAfterTimeout: Step?
+    private var silence = Silence.unreachable
+    private var hasAskedAgain = false, hasWaited = false, wasTooLate = false
+    private var unansweredWrites = 0
+
+    /// Whether an earlier attempt may have taken effect.
+    package var isAmbiguous: Bool { unansweredWrites > 0 }
+
+    /// - Parameter limit: The deadline of the call that this operation is a part of.
+    package init(_ kind: Kind, timeout: Int64, now: Int64, limit: Int64 = .max) {
+        self.kind = kind
+        startedAt = now
+        deadline = min(now &+ (kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout)), limit)
+    }
+
+    /// - Parameter owner: The key's owner in the current placement.
+    package mutating func next(after event: Event, owner: PeerID?, now: Int64) -> Step {
+        let hasTime = now < deadline
+        switch event {
+        case .begins: return ask(owner)
+        case .notAuthoritative: return giveUp
+        case .waited(let hasCome):
+            if !hasCome, let stepAfterTimeout { return stepAfterTimeout }
+            return hasTime ? ask(owner) : giveUp
+        case .refused(let isAgreed):
+            guard hasTime else { return giveUp }
+            // The first retries are quick, because a takeover usually fetches the slot within one round trip.
+            let backoff = min(max((now - startedAt) / 4, (isAgreed ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
+            return wait(for: nil, backoff, now)
+        case .overtaken: return hasTime ? ask(owner) : giveUp
+        case .tooLate:
+            defer { wasTooLate = true }
+            return wasTooLate || !hasTime ? .fail : ask(owner)
+        case .unanswered(let silence, let mayHaveWritten):
+            self.silence = silence
+            guard let asked else { return giveUp }
+            if case .read = kind {
+                if silence == .silent || hasAskedAgain || !hasTime { return .askCopies(of: asked) }
+                hasAskedAgain = true
+                // There may be a new connection already.
+                return wait(for: asked, 0, now, otherwise: .askCopies(of: asked))
+            }
+            if mayHaveWritten { unansweredWrites += 1 }
+            guard hasTime, unansweredWrites < (kind == .change ? 1 : Self.maxUnanswered) else { return .fail }
+            return wait(for: silence == .silent ? nil : asked, .max, now, otherwise: .fail)
+        case .heldNowhere(let isReached):
+            guard isReached, !hasWaited, hasTime else { return .load }
+            hasWaited = true
+            // The owner has just joined and is about to connect, or has just crashed and is about to be replaced.
+            let isPatient = kind == .read(loads: false, isPatient: true)
+            if silence != .silent { return wait(for: asked, isPatient ? .max : Self.typicalFailover, now) }
+            return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)
+        }
+    }
+
+    private var giveUp: Step { if case .read = kind { .load } else { .fail } }
+
+    private mutating func ask(_ owner: PeerID?) -> Step {
+        guard let owner else { return giveUp }
+        asked = owner
+        return .ask(owner)
+    }
+
+    private mutating func wait(for peer: PeerID?, _ nanoseconds: Int64, _ now: Int64, otherwise: Step? = nil) -> Step {
+        stepAfterTimeout = otherwise
+        return .wait(for: peer, nanoseconds: min(nanoseconds, deadline - now))
+    }
+}

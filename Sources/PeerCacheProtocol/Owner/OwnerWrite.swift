@@ -1,0 +1,79 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// Decides what the owner of a key does with a write to a primary-backup cache (`Protocol.md, "At the owner"`). This is a pure state
+/// machine that both the library and the simulator drive.
+package struct OwnerWrite: Sendable {
+    package enum Step: Hashable, Sendable {
+        /// This peer does not serve the slot. Nothing was written, and the caller retries.
+        case refuse
+        /// The write is stored. Send it to the replicas, and respond when this many of them have acknowledged it. If they do not and
+        /// `isRequired` is true, the outcome is indeterminate.
+        case copy(confirmations: Int, isRequired: Bool)
+        /// The stored entry is newer, or has a higher source version.
+        case superseded
+        /// The caller has already given up, so the write was not stored.
+        case tooLate
+        /// Another write came between the two steps of an update, so the update was not stored.
+        case overtaken
+    }
+
+    private let ackedBy: Int
+    private let isCallerHere: Bool
+    private let seen: Stamp?
+    private let written: Stamp?
+    /// The reason why ``stamp(above:mint:isServing:)`` returned no stamp.
+    private var rejection = Step.tooLate
+
+    /// - Parameters:
+    ///   - ackedBy: The number of peers that must have the write, including the owner.
+    ///   - isCallerHere: Whether the caller is in the owner's process.
+    ///   - seen: For an update, the key's latest known stamp when the caller read it.
+    package init(ackedBy: Int, isCallerHere: Bool, seen: Stamp? = nil) {
+        (self.ackedBy, self.isCallerHere, self.seen, written) = (ackedBy, isCallerHere, seen, nil)
+    }
+
+    /// Creates a removal of the entries that are older than a write which a crashed owner had acknowledged.
+    package init(removingOlderThan written: Stamp) { (ackedBy, isCallerHere, seen, self.written) = (1, false, nil, written) }
+
+    /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
+    ///
+    /// The lock fences the write. A successor reads the slot after this peer has stopped serving it, so it sees every write that passed.
+    ///
+    /// - Parameter mint: Returns a new stamp above the given one, or `nil` if the caller has given up.
+    package mutating func stamp(above known: Stamp, mint: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
+        var stamp: Stamp?
+        if let written {
+            // A replica may have the write, so the removal is stamped just below it.
+            if known < written.predecessor { stamp = written.predecessor } else { rejection = .superseded }
+        } else if let seen, seen != known {
+            rejection = .overtaken
+        } else {
+            stamp = mint(known)
+        }
+        // The check comes after minting, so that the stamp lies within the lease even if the process is paused here.
+        if isServing() { return stamp }
+        rejection = .refuse
+        return nil
+    }
+
+    /// Whether a write may be acknowledged after waiting for its replicas. If the lease has lapsed since the write was stored, it may have
+    /// reached them only after a successor had taken over without it.
+    package static func mayAcknowledge(storedIn generation: UInt64, current: UInt64, holdsLease: Bool) -> Bool {
+        holdsLease && generation == current
+    }
+
+    /// - Parameter others: The number of replicas.
+    package func next(after result: WriteResult, others: Int) -> Step {
+        switch result {
+        case .refused: return rejection
+        case .notHolder: return .refuse
+        case .superseded: return .superseded
+        case .stored, .forgotten:
+            let required = min(ackedBy - 1, others)
+            if required > 0 { return .copy(confirmations: required, isRequired: true) }
+            // A local caller waits for one replica, because a crash would lose both the write and the caller's journal.
+            return .copy(confirmations: isCallerHere ? min(1, others) : 0, isRequired: false)
+        }
+    }
+}

@@ -1,0 +1,28 @@
+internal import PeerCacheCore
+
+/// Groups slots by their open lists, so that a seal or its answer names each list once.
+///
+/// A placement change groups hundreds of thousands of lists, so they are compared in place and never copied for a lookup.
+struct ListGroups {
+    private(set) var lists: [OpenList] = []
+    /// The positions in ``lists``, by ``VoterList/fingerprint``. Lists with the same one are chained through ``collisions``.
+    private var positions: [UInt64: Int] = [:]  // Used only for lookups.
+    private var collisions: [Int?] = []
+
+    mutating func add(_ open: borrowing OpenLists, _ slot: Slot) {
+        open.lists.withUnsafeBufferPointer { open in
+            for index in open.indices {
+                let hash = open[index].fingerprint, first = positions[hash]
+                var candidate = first
+                while let position = candidate, lists[position].list != open[index] { candidate = collisions[position] }
+                if let candidate {
+                    lists[candidate].slots.append(slot)
+                } else {
+                    positions[hash] = lists.count
+                    collisions.append(first)
+                    lists.append(OpenList(list: open[index], slots: [slot]))
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+internal import PeerCacheCore
+
+/// Fetches the entries and floors of a slot from its former voters. An entry goes if one of them does not have it and has a floor that is as high as
+/// its stamp: that voter has dropped it, or something newer.
+extension VoterMachine {
+    /// Votes when all of these have been merged.
+    mutating func fetch(_ slot: Slot, from peers: [PeerID], _ effects: inout [Effect]) {
+        if peers.isEmpty { return vote(slot) }
+        sourcesLeft[slot.index] = UInt8(clamping: peers.count)
+        for peer in peers { sources.append(slot, to: peer) }
+    }
+
+    mutating func stopFetching(_ slots: SlotSet) {
+        for slot in slots.slots { sourcesLeft[slot.index] = 0 }
+        sources.updateAll { _, queue in queue.remove(slots) }
+    }
+
+    mutating func fetch(_ effects: inout [Effect]) {
+        sources.removeAll { _, queue in queue.rest.isEmpty && queue.call == nil }
+        for peer in sources.keys {
+            guard let queue = sources[peer], queue.call == nil, queue.retryAt.map({ $0 <= now }) ?? true, !queue.rest.isEmpty else {
+                continue
+            }
+            let request = PullRequest(slots: Array(queue.rest.prefix(PullRequest.slotsMax)), bucket: queue.bucket)
+            call(.pull(request), of: peer, as: .pull(peer, request), &effects)
+            let id = lastCall
+            sources.change(peer) { $0.call = id }
+        }
+    }
+
+    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ answer: Answer, _ effects: inout [Effect]) {
+        guard sources[peer]?.call == id else { return }
+        sources.change(peer) { $0.call = nil }
+        guard case .pulled(let count, let next, _) = answer, sources.change(peer, { $0.finish(request, count: count, next: next) }) == true
+        else { return _ = sources.change(peer) { $0.retryAt = now + configuration.retryAfter } }
+        for slot in request.slots.prefix(count) where sourcesLeft[slot.index] > 0 {
+            sourcesLeft[slot.index] -= 1
+            if sourcesLeft[slot.index] == 0 { vote(slot) }
+        }
+    }
+}

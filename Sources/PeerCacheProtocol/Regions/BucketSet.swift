@@ -1,0 +1,65 @@
+package import PeerCacheCore
+
+/// A set of buckets: one bit each, 16 KiB.
+package struct BucketSet: Hashable, Sendable {
+    /// Size on the wire.
+    package static let byteCount = BucketIndex.perSlot * SlotSet.byteCount
+    /// By the buckets' places in their slots.
+    private var slots = [SlotSet](repeating: SlotSet(), count: BucketIndex.perSlot)
+
+    package init() {}
+
+    package init(_ buckets: some Sequence<BucketIndex>) { for bucket in buckets { insert(bucket) } }
+
+    /// Nil unless there are exactly ``byteCount`` bytes.
+    package init?(_ bytes: UnsafeRawBufferPointer) {
+        guard bytes.count == Self.byteCount else { return nil }
+        for place in slots.indices {
+            let part = UnsafeRawBufferPointer(rebasing: bytes[place * SlotSet.byteCount..<(place + 1) * SlotSet.byteCount])
+            guard let set = SlotSet(part) else { return nil }
+            slots[place] = set
+        }
+    }
+
+    package static let all = BucketSet((0..<BucketIndex.count).compactMap { BucketIndex(index: $0) })
+
+    package var bytes: [UInt8] {
+        slots.flatMap { $0.isEmpty ? [UInt8](repeating: 0, count: SlotSet.byteCount) : $0.bytes }
+    }
+
+    package var isEmpty: Bool { slots.allSatisfy(\.isEmpty) }
+
+    package var count: Int { slots.reduce(0) { $0 + $1.count } }
+
+    package func contains(_ bucket: BucketIndex) -> Bool {
+        Slot(index: bucket.slot).map { slots[bucket.index % BucketIndex.perSlot].contains($0) } ?? false
+    }
+
+    package mutating func insert(_ bucket: BucketIndex) {
+        if let slot = Slot(index: bucket.slot) { slots[bucket.index % BucketIndex.perSlot].insert(slot) }
+    }
+
+    package mutating func formUnion(_ other: BucketSet) {
+        for place in slots.indices { slots[place].formUnion(other.slots[place]) }
+    }
+
+    package func union(_ other: BucketSet) -> BucketSet {
+        var union = self
+        union.formUnion(other)
+        return union
+    }
+
+    /// Those in some slots.
+    package func intersection(_ others: SlotSet) -> BucketSet {
+        var result = self
+        for place in slots.indices { result.slots[place] = slots[place].intersection(others) }
+        return result
+    }
+
+    /// The buckets, by their places in their slots.
+    package var buckets: [BucketIndex] {
+        slots.enumerated().flatMap { place, set in
+            set.slots.compactMap { BucketIndex(index: $0.index * BucketIndex.perSlot + place) }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// What the store does not know when it takes in a page of another holder.
+package struct PageContext {
+    /// The cache of this name here; entries of others are left out.
+    package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
+    /// Whether this peer holds the slot for the cache.
+    package var holds: (CacheIndex, Slot) -> Bool
+    /// Whether the other speaks for the cache: what it dropped counts, and what it does not hold.
+    package var isConcerned: (CacheIndex, Slot) -> Bool
+    package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
+    /// Whether a stamp may be believed.
+    package var accepts: (Stamp) -> Bool
+    package var now: Tick
+    /// For voters: entries of caches that are not known here raise the floor of their bucket, as if they had come and been dropped.
+    package var dropsUnknown: Bool
+
+    package init(
+        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?, holds: @escaping (CacheIndex, Slot) -> Bool,
+        isConcerned: @escaping (CacheIndex, Slot) -> Bool = { _, _ in true },
+        hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64, accepts: @escaping (Stamp) -> Bool, now: Tick,
+        dropsUnknown: Bool = false
+    ) {
+        (self.cache, self.holds, self.hash, self.accepts, self.now) = (cache, holds, hash, accepts, now)
+        self.dropsUnknown = dropsUnknown
+        self.isConcerned = isConcerned
+    }
+
+    func accepts(_ bucket: PageReader.Bucket) -> Bool {
+        accepts(bucket.floor) && bucket.gathered.allSatisfy { accepts($0.floor) }
+    }
+
+    /// Of caches that the other is gathering for the same reason. Voters take the slot's, which is only too high.
+    func floors(_ bucket: PageReader.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
+        guard !dropsUnknown else { return [:] }
+        return bucket.gathered.reduce(into: [:]) { floors, found in if let cache = caches[found.cache] { floors[cache] = found.floor } }
+    }
+
+    /// The highest stamp of an entry of the bucket whose cache is not known here.
+    fileprivate func unknown(_ bucket: PageReader.Bucket, _ caches: [CacheIndex?]) -> Stamp {
+        guard dropsUnknown else { return .zero }
+        return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
+    }
+
+    /// Returns the entries of a bucket that concern this peer. They are sorted by stamp, because an entry that expires or is evicted on
+    /// arrival raises the watermark, which would reject the older ones.
+    func entries(
+        _ bucket: PageReader.Bucket, _ caches: [CacheIndex?], _ slot: Slot, refused: inout Int
+    ) -> [(entry: WireEntry, id: KeyID)] {
+        bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
+            guard let cache = caches[entry.cache], holds(cache, slot) else { return nil }
+            let id = KeyID(hash: hash(cache, entry.key), cache: cache)
+            guard id.bucket == bucket.index, accepts(entry.stamp) else {
+                refused += 1
+                return nil
+            }
+            return (entry, id)
+        }
+    }
+}
+
+/// What a page came to.
+package struct PageResult {
+    package struct Deferred {
+        package var key: HeldKey
+        package var stamp: Stamp
+        package var version: UInt64
+        /// From the stamp on; nil: for ever. The answer for the value alone does not say how long ago it expired.
+        package var ttlMilliseconds: UInt64?
+    }
+
+    package struct Floor {
+        var bucket: BucketIndex
+        var stamp: Stamp
+        var gathered: (CacheIndex) -> Stamp
+        /// The local tombstones that the watermark replaces.
+        var tombstones: [LocalEntry] = []
+    }
+
+    /// Slots of the request that are finished, and where the next one goes on.
+    package var slots = 0
+    package var next = 0
+    package var bytes = 0
+    /// Too long for a page, newer than what is held: to be asked for one by one.
+    package var deferred: [Deferred] = []
+    /// To be raised when those have come, with ``ByteStore/raiseFloor(_:)``.
+    package var floors: [Floor] = []
+    /// Refused: stamps from the future, keys of other slots.
+    package var refused = 0
+}
+
+extension ByteStore {
+    /// The page that answers a pull: whole buckets, each as of one moment, up to the first slot that is absent. Nil: that is the first one.
+    /// - Parameters:
+    ///   - withExpired: whether the asker holds values after their time to live, too.
+    ///   - since: clock: older entries are left out, as the asker has them.
+    ///   - name: of a cache, as it goes on the wire.
+    package func page(
+        _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
+    ) -> [UInt8]? {
+        var page = PageBuilder()
+        guard let (slots, next) = fill(&page, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
+        // The caches' watermarks are read last, to cover entries that were dropped meanwhile. They do not cover omitted values.
+        let watermarks = withExpired && page.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
+        return page.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
+    }
+
+    /// Returns the number of finished slots, and the bucket at which the next slot continues.
+    private func fill(
+        _ page: inout PageBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
+    ) -> (slots: Int, next: Int)? {
+        var bucket = request.bucket
+        for (position, slot) in request.slots.enumerated() {
+            while bucket < BucketIndex.perSlot {
+                if page.isFull { return (position, bucket) }
+                if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
+                    var gathered: [(CacheIndex, Stamp)] = []
+                    let floor = readBucket(
+                        index, now: now, withExpired: withExpired, valueBytesMax: { page.valueBytesMax },
+                        gathered: { gathered.append(($0, $1)) }
+                    ) { id, key, info, value in
+                        if info.stamp.clock >= since { page.add(id.cache, key, value, info) { name(id.cache) } }
+                    }
+                    guard let floor else { return position == 0 ? nil : (position, 0) }
+                    page.end(index, floor: floor, gathered: gathered, name: name)
+                }
+                bucket += 1
+                if request.isBucketOnly { return (1, 0) }
+            }
+            bucket = 0
+        }
+        return (request.slots.count, 0)
+    }
+
+    /// Takes in an entry of another holder, with its stamp: an older one, or one below the floor, changes nothing.
+    package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
+        guard let life = UInt64(exactly: entry.ttlMilliseconds ?? 0), life < 1 << 62 else { return .forgotten }
+        switch entry.kind {
+        case .tombstone where WireAbsence.isMeant(by: entry.value):
+            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(life)), now: now)
+        case .tombstone:
+            return applyTombstone(
+                id, entry.key.bytes, version: SourceVersion.read(entry.value), stamp: entry.stamp,
+                keep: Tick(milliseconds: entry.stamp.milliseconds + life), now: now)
+        case .value:
+            return entry.tags.bytes.withUnsafeBytes { tags in
+                apply(
+                    id, entry.key.bytes, value: entry.value.bytes, tags: tags, stamp: entry.stamp,
+                    ttl: entry.ttlMilliseconds.map { .milliseconds(Int64(clamping: $0)) }, kind: .explicit, now: now)
+            }
+        case .deferred: return .forgotten
+        }
+    }
+
+    /// Takes in a page that was asked for. Entries are kept or refused by their stamps. Then the floor of each bucket is raised to the other
+    /// holder's: what that one dropped is refused here, too, if it comes late.
+    /// - Parameters:
+    ///   - asked: buckets of other slots are refused.
+    ///   - isDoubtful: what is held here, not there, and below the other's floor is dropped: the other has dropped that or something newer.
+    package func takeIn(
+        _ page: UnsafeRawBufferPointer, asked: PullRequest, isDoubtful: Bool, _ context: PageContext
+    ) throws(WireError) -> PageResult {
+        var result = PageResult()
+        result.bytes = page.count
+        let slots = Set(asked.slots.map(\.index))  // asked for membership, never iterated
+        var caches: [CacheIndex?]?
+        let (count, next) = try PageReader.page(page) { bucket, names in
+            let known = caches ?? names.map(context.cache)
+            caches = known
+            guard slots.contains(bucket.index.slot), let slot = Slot(index: bucket.index.slot), context.accepts(bucket) else {
+                return result.refused += 1
+            }
+            let floors = context.floors(bucket, known),
+                floor = { (cache: CacheIndex) in
+                    context.isConcerned(cache, slot) ? floors[cache] ?? bucket.floor : .zero
+                }
+            var held: Set<HeldKey> = []
+            let deferredBefore = result.deferred.count
+            for (entry, id) in context.entries(bucket, known, slot, refused: &result.refused) {
+                if isDoubtful { held.insert(HeldKey(cache: id.cache, bytes: Array(entry.key))) }
+                takeIn(entry, id, context, &result)
+            }
+            if isDoubtful { dropOutdated(bucket.index, now: context.now, except: held, below: floor) }
+            let unknown = context.unknown(bucket, known)
+            if unknown > .zero { raiseFloor(of: bucket.index, to: unknown) { _ in .zero } }
+            if result.deferred.count > deferredBefore {
+                result.floors.append(PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: floor))
+            } else {
+                raiseFloor(of: bucket.index, to: bucket.floor, gathered: floor)
+            }
+        }
+        (result.slots, result.next) = (count, next)
+        return result
+    }
+
+    func takeIn(_ entry: WireEntry, _ id: KeyID, _ context: PageContext, _ result: inout PageResult) {
+        if entry.kind != .deferred { return _ = take(entry, id, now: context.now) }
+        let version = sourceVersion(entry.value, id.cache)
+        if wants(id, entry.key.bytes, stamp: entry.stamp, version: version) {
+            let key = HeldKey(cache: id.cache, bytes: Array(entry.key))
+            result.deferred.append(.init(key: key, stamp: entry.stamp, version: version, ttlMilliseconds: entry.ttlMilliseconds))
+        }
+    }
+
+    /// Which of another holder's buckets differ from those here; what is not compared here does not.
+    /// - Parameter isCompared: whether the entries of a cache count in a slot.
+    package func differences(
+        from others: [BucketSummary], now: Tick, isComplete: (Slot) -> Bool, isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
+    ) -> [BucketIndex] {
+        others.compactMap { other in
+            guard let slot = Slot(index: other.index.slot), isComplete(slot),
+                let mine = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) })
+            else {
+                return nil
+            }
+            return mine.differs(from: other) ? other.index : nil
+        }
+    }
+
+    /// Repairs a bucket with what another holder has of it: takes what is newer there.
+    /// - Parameter ship: gets what is newer here, or missing there although the other has not dropped it: the tags, and the value behind them
+    ///   (``EntryInfo/split(_:)``). Must not call the store.
+    package func repair(
+        _ bucket: BucketIndex, with page: UnsafeRawBufferPointer, _ context: PageContext,
+        ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
+    ) throws(WireError) -> PageResult {
+        var result = PageResult()
+        result.bytes = page.count
+        var theirs: [HeldKey: (stamp: Stamp, version: UInt64)] = [:]  // looked up, never iterated
+        var floor = Stamp.zero
+        _ = try PageReader.page(page) { found, names in
+            guard found.index == bucket, let slot = Slot(index: bucket.slot) else { return result.refused += 1 }
+            floor = found.floor
+            for (entry, id) in context.entries(found, names.map(context.cache), slot, refused: &result.refused) {
+                theirs[HeldKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
+                takeIn(entry, id, context, &result)
+            }
+        }
+        _ = readBucket(bucket, now: context.now, valueBytesMax: { .max }) { id, key, info, content in
+            guard let content else { return }
+            guard let their = theirs[HeldKey(cache: id.cache, bytes: Array(key))] else {
+                return info.stamp > floor ? ship(id, key, info, content) : ()
+            }
+            let version = sourceVersion(info.split(content).value, id.cache)
+            if version != their.version ? version > their.version : info.stamp > their.stamp { ship(id, key, info, content) }
+        }
+        return result
+    }
+}

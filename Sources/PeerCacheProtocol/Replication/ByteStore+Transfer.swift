@@ -1,0 +1,186 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// Applies the pages of a transfer to the primary-backup caches.
+extension ByteStore {
+    /// How long a removal is remembered.
+    package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
+
+    /// Applies a page that answers a ``ReplicaMachine/Question/pull(_:since:placement:)``.
+    ///
+    /// - Parameters:
+    ///   - modes: How to apply each slot. Buckets of other slots are ignored.
+    ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key, the
+    ///     diverged group's value is dropped, because it may have been derived from a false miss. In a reloadable cache it also
+    ///     invalidates an older established value, because it may have been loaded after an invalidation.
+    package func apply(
+        page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode], isReloadable: (CacheIndex) -> Bool,
+        _ context: PageContext
+    ) throws(WireError) -> PageResult {
+        var result = PageResult()
+        result.bytes = page.count
+        var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
+        var listed = Set<BucketIndex>()  // Used only for lookups.
+        (result.slots, result.next) = try PageReader.page(page) { bucket, names in
+            if caches == nil { for (name, stamp) in bucket.watermarks { if let cache = context.cache(name) { watermarks[cache] = stamp } } }
+            let known = caches ?? names.map(context.cache)
+            caches = known
+            listed.insert(bucket.index)
+            guard let slot = Slot(index: bucket.index.slot), let mode = modes[slot] else { return }
+            guard context.accepts(bucket) else { return result.refused += 1 }
+            let entries = context.entries(bucket, known, slot, refused: &result.refused)
+            let floors = context.floors(bucket, known)
+            let floor = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
+                shared > .zero && context.isConcerned(cache, slot) ? floors[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
+            }
+            guard mode.isReplacement else {
+                merge(entries, mode, isReloadable, context, &result)
+                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, floor: floor, context) }
+                return
+            }
+
+            let isInvalidated = entries.map { mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
+            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, floor: floor, mode, isReloadable, context)
+            let deferredBefore = result.deferred.count
+            for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
+                // A later step of the takeover may offer the same entry.
+                if isInvalidated { raiseFloor(for: id, to: entry.stamp) } else { takeIn(entry, id, context, &result) }
+            }
+            let last = PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: floor, tombstones: tombstones)
+            if result.deferred.count > deferredBefore { result.floors.append(last) } else { raiseFloor(last) }
+        }
+
+        // A page leaves out the buckets that are empty at the source.
+        for (position, slot) in asked.slots.enumerated() where position <= result.slots {
+            guard let mode = modes[slot], mode.isReplacement, !isBlank(slot) else { continue }
+            let covered = BucketIndex.all(of: slot).prefix(position == result.slots ? result.next : BucketIndex.perSlot)
+            for bucket in covered.dropFirst(position == 0 ? asked.bucket : 0) where !listed.contains(bucket) {
+                discardReplacedEntries(of: bucket, by: [], floor: { _ in .zero }, mode, isReloadable, context)
+            }
+        }
+        return result
+    }
+
+    /// Whether a value of a ``ReplicaMachine/takeoverSource(of:)`` is not outdated by anything in this store. This peer may know of a
+    /// removal that the source has missed. The watermarks count too, so the result can be false for a value that the transfer keeps.
+    package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
+        guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
+        return held(id, key)?.stamp == stamp || wants(id, key, stamp: stamp, version: version)
+    }
+
+    private func merge(
+        _ entries: [(entry: WireEntry, id: KeyID)], _ mode: PageMode, _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext,
+        _ result: inout PageResult
+    ) {
+        for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
+            if entry.kind != .tombstone {
+                if case .mergeRemovals = mode { continue }
+                if case .mergeDiverged(let since) = mode {
+                    guard entry.stamp.clock >= since else { continue }
+                    if let local = held(id, entry.key.bytes) {
+                        guard isReloadable(id.cache), local.stamp != entry.stamp else { continue }
+                        guard isVersioned(id.cache) else {
+                            invalidate(id, entry.key.bytes, through: entry.stamp, context)
+                            continue
+                        }
+                    }
+                }
+            }
+            takeIn(entry, id, context, &result)
+        }
+    }
+
+    /// Settles a conflict between two groups in a reloadable cache. In a versioned cache, the source versions do that instead.
+    private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: PageContext) {
+        let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
+        _ = applyTombstone(id, key, stamp: stamp.successor, keep: keep, now: context.now)
+    }
+
+    // MARK: Invalidations in versioned caches
+
+    // Such an invalidation has no version, so it stores no tombstone and only raises the watermark. When groups merge, an entry of a
+    // versioned cache therefore goes if the diverged group lacks it and has a later watermark. The data source still has the value.
+
+    /// Drops the local entries that the diverged source may have invalidated.
+    private func dropInvalidated(
+        in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ context: PageContext
+    ) {
+        let theirs = Set(
+            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { HeldKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
+        for local in localEntries(of: bucket, context) where isVersioned(local.id.cache) && !local.isRemoval && !theirs.contains(local.key)
+        {
+            local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: floor(local.id.cache)) }
+        }
+    }
+
+    /// Whether this peer's diverged group may have invalidated an entry of the established source.
+    private func mayHaveInvalidated(_ entry: WireEntry, _ id: KeyID) -> Bool {
+        guard isVersioned(id.cache), entry.kind != .tombstone, held(id, entry.key.bytes) == nil else { return false }
+        return entry.stamp < invalidationWatermark(of: id)
+    }
+
+    // MARK: Replacements
+
+    private func localEntries(of bucket: BucketIndex, _ context: PageContext) -> [LocalEntry] {
+        var local: [LocalEntry] = []
+        _ = readBucket(bucket, now: context.now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
+            let key = HeldKey(cache: id.cache, bytes: Array(key))
+            local.append(LocalEntry(id: id, key: key, stamp: info.stamp, isRemoval: info.isTombstone && !info.isAbsence))
+        }
+        return local
+    }
+
+    /// Discards the local values of a bucket that a replacement does not keep.
+    ///
+    /// - Returns: The tombstones to discard once the source's watermark applies. They would admit the writes between the two stamps.
+    @discardableResult
+    private func discardReplacedEntries(
+        of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ mode: PageMode,
+        _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext
+    ) -> [LocalEntry] {
+        let local = localEntries(of: bucket, context)
+        guard let slot = Slot(index: bucket.slot), !local.isEmpty else { return [] }
+        var theirs: [HeldKey: Stamp] = [:]  // Used only for lookups.
+        for (entry, id) in entries { theirs[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
+
+        var tombstones: [LocalEntry] = []
+        for entry in local where context.isConcerned(entry.id.cache, slot) && theirs[entry.key] != entry.stamp {
+            let cache = entry.id.cache, isListed = theirs[entry.key] != nil
+            // If the source lacks the key, its watermark tells whether it may have dropped a newer version.
+            let isPossiblyCurrent = isListed || entry.stamp > floor(cache)
+            // Other tombstones stay, so that another group's removals carry over. A watermark cannot replace a source version.
+            if entry.isRemoval {
+                if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
+                continue
+            }
+            let isKept =
+                switch mode {
+                case .replace(let since): entry.stamp.clock >= since && isPossiblyCurrent
+                case .replaceDiverged(let since): entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache))
+                case .merge, .mergeDiverged, .mergeRemovals: true
+                }
+            if !isKept {
+                discard(entry)
+            } else if mode.isDiverged, isListed, !isVersioned(cache) {
+                entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, context) }
+            }
+        }
+        return tombstones
+    }
+
+    /// Applies the source's watermark to a bucket whose entries have all arrived.
+    package func raiseFloor(_ floor: PageResult.Floor) {
+        raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered)
+        floor.tombstones.forEach(discard)
+    }
+
+    private func discard(_ entry: LocalEntry) { entry.key.bytes.withUnsafeBytes { discard(entry.id, $0, stamp: entry.stamp) } }
+}
+
+/// An entry of this peer's store, as it was when a page arrived.
+struct LocalEntry {
+    let id: KeyID
+    let key: HeldKey
+    let stamp: Stamp
+    let isRemoval: Bool
+}

@@ -1,0 +1,180 @@
+package import PeerCacheCore
+package import PeerCacheMembership
+
+/// Decides whether this peer is in contact with its cluster, and so may serve the slots that it owns (`Protocol.md, "The lease"`).
+///
+/// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently
+/// said so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or
+/// partitioned owner has therefore stopped serving before another peer replaces it. A crash is confirmed much sooner, and a firewall can
+/// make a live peer look crashed, so writes need a more recent renewal than reads.
+///
+/// This is a pure state machine. All times are monotonic nanoseconds.
+package struct OwnershipLease: Sendable {
+    package enum Status: Hashable, Sendable {
+        case lapsed
+        case held
+        /// The peer has given up waiting for a majority, and continues with the members that it still reaches.
+        case heldInIsolation
+    }
+
+    /// Changes of the lease that the ``ReplicaMachine`` has not handled yet.
+    package struct Change: Sendable {
+        package let inputs: [ReplicaMachine.Input]
+        fileprivate let generation: UInt64
+    }
+
+    private struct Voter: Sendable {
+        /// The time at which the latest acknowledged renewal was sent.
+        var renewedAt: Int64
+        /// The time at which this peer saw the member declared dead for being unresponsive.
+        var lostAt: Int64?
+    }
+
+    /// The members with the lowest ids vote, which bounds the number of renewals in a large cluster.
+    package static let maxVoters = 15
+    private static let never = Int64.min / 2
+
+    private let me: PeerID
+    private let duration: Int64
+    private let writeDuration: Int64
+    private let isolationTimeout: Int64
+    /// The members whose majority counts. A member that becomes unresponsive is only removed while the lease is held. Otherwise each side
+    /// of a partition would shrink to a majority of its own.
+    private var members = SortedMap<PeerID, Voter>()
+    private var hasJoined = false
+    private var isIsolated = false
+    private var view: MembershipView?
+
+    package private(set) var status = Status.lapsed
+    /// Increases with every change of ``status``, and after a long pause.
+    package private(set) var generation: UInt64 = 0
+    /// The time at which the lease lapses unless it is renewed.
+    private var expiry = never
+    private var handledGeneration: UInt64 = 0
+    /// The generation that began after the latest long pause.
+    private var resumedGeneration: UInt64 = 0
+
+    /// - Parameters:
+    ///   - duration: How long a renewal is valid after it was sent.
+    ///   - writeDuration: How long a renewal is valid for writes. It must not exceed the time that it takes to confirm a crash.
+    ///   - isolationTimeout: How long a peer without a majority waits, after the last member was declared dead, before it continues.
+    package init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
+        self.me = me
+        self.duration = min(duration.nanosecondsSaturating, .max / 4)
+        self.writeDuration = min(writeDuration.nanosecondsSaturating, self.duration)
+        self.isolationTimeout = min(isolationTimeout.nanosecondsSaturating, .max / 4)
+        members[me] = Voter(renewedAt: .max / 2)
+    }
+
+    /// Whether a voter acknowledges the renewal of a member, given its own record of that member.
+    package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
+
+    /// The time until which this peer may serve. After a lapse, requests must keep failing until the machine has marked the slots as
+    /// unavailable, even if the lease has been renewed.
+    package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
+
+    /// The time until which this peer may accept writes. In a cluster of two that is the whole lease. There each peer confirms the other's
+    /// crash by itself and continues alone, so a shorter time would protect nothing.
+    package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
+
+    /// The driver passes these inputs to the machine, and then calls ``acknowledge(_:)``.
+    package var pendingChange: Change? {
+        guard generation != handledGeneration else { return nil }
+        return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.authority(status)], generation: generation)
+    }
+
+    package mutating func acknowledge(_ change: Change) { handledGeneration = change.generation }
+
+    /// The members to send renewals to.
+    package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
+
+    /// The peer has finished searching for its cluster.
+    package mutating func join(now: Int64) {
+        hasJoined = true
+        followView(now: now)
+        tick(now: now)
+    }
+
+    package mutating func update(_ view: MembershipView, now: Int64) {
+        tick(now: now)
+        self.view = view
+        followView(now: now)
+        tick(now: now)
+    }
+
+    /// A voter has acknowledged the renewal that was sent at `sentAt`.
+    package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
+        // A lapse must be noticed even if this renewal ends it.
+        tick(now: now)
+        // A member that this peer still believes dead is not in its placement. If its vote counted when a partition ends, this peer would
+        // take over all slots without asking the majority.
+        members.change(voter) { if $0.lostAt == nil { $0.renewedAt = max($0.renewedAt, sentAt) } }
+        tick(now: now)
+    }
+
+    /// The machine was suspended. The monotonic clock was stopped meanwhile, so the earlier renewals prove nothing.
+    package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
+        let me = me, suspension = min(max(0, suspension), .max / 8)
+        members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
+        tick(now: now)
+    }
+
+    package mutating func tick(now: Int64) {
+        guard hasJoined else { return }
+        renewOwnVote(now: now)
+        expiry = majorityRenewedAt + duration
+        if now >= expiry, let lostAt = members.values.compactMap(\.lostAt).max(), now - lostAt >= isolationTimeout {
+            members.removeAll { _, voter in voter.lostAt != nil }
+            isIsolated = true
+            expiry = majorityRenewedAt + duration
+        }
+        guard (now < expiry) != (status != .lapsed) else { return }
+        generation += 1
+        status = now >= expiry ? .lapsed : isIsolated ? .heldInIsolation : .held
+        guard status != .lapsed else { return }
+        isIsolated = false
+        followView(now: now)
+        expiry = majorityRenewedAt + duration
+    }
+
+    /// In a cluster of two, the peer with the lower id is a majority by itself. Its own vote has to expire then, because the other peer
+    /// stops waiting for it after `isolationTimeout`.
+    private mutating func renewOwnVote(now: Int64) {
+        if let own = members[me], now >= own.renewedAt + duration {
+            generation += 1
+            resumedGeneration = generation
+            // The machine would take the old status for a new isolation.
+            if status == .heldInIsolation { status = .held }
+        }
+        members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
+    }
+
+    private mutating func followView(now: Int64) {
+        guard let view else { return }
+        let isHeld = status != .lapsed, me = me
+        // A new voter has had no time to answer yet, so it starts with the current lease. A starting peer has nothing to lose.
+        let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
+        members.updateAll { peer, voter in
+            let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent
+            voter.lostAt = isUnresponsive ? voter.lostAt ?? now : nil
+        }
+        members.removeAll { peer, voter in
+            guard peer != me else { return false }
+            return voter.lostAt == nil ? view.member(peer)?.status.isPlaced != true : isHeld
+        }
+        // Newcomers must not turn the smaller side of a partition into a majority.
+        guard isHeld || generation == 0 else { return }
+        for member in view.placed where !members.contains(member.id) { members[member.id] = Voter(renewedAt: inherited) }
+    }
+
+    /// The latest time at which a majority of the voters had acknowledged a renewal. The voter with the lowest id breaks a tie.
+    private var majorityRenewedAt: Int64 {
+        let votes = members.values.prefix(Self.maxVoters).enumerated().map { (time: $1.renewedAt, weight: $0 == 0 ? 3 : 2) }
+        var weight = 0
+        for vote in votes.sorted(by: { $0.time > $1.time }) {
+            weight += vote.weight
+            if weight > votes.count { return vote.time }
+        }
+        return Self.never
+    }
+}

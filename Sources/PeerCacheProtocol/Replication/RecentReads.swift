@@ -1,0 +1,73 @@
+package import PeerCacheCore
+package import PeerCacheStore
+internal import Synchronization
+
+/// Collects the keys that an owner has served, so that their replicas count the reads too (`Protocol.md, "Isolation of caches"`).
+///
+/// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. The table is
+/// direct-mapped and a key overwrites whatever is in its cell, which bounds the memory and the traffic. The hash function changes with
+/// every drain, so a key that is in constant use does not keep losing its cell to the same other key.
+package final class RecentReads: @unchecked Sendable {  // unchecked: the pointer never changes, and the cells are atomic
+    /// The recent reads of one cache, to be sent to one replica.
+    package struct Notice: Hashable, Sendable {
+        package var replica: PeerID
+        package var cache: CacheIndex
+        /// The upper 32 bits of each key's hash, in little-endian order.
+        package var hashes: [UInt8] = []
+    }
+
+    private static let indexBits: UInt64 = 12
+    static let cellCount = 1 << Int(indexBits)
+    private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
+    /// The odd factor of the multiply-shift hash that selects a key's cell.
+    private let multiplier = Atomic(RecentReads.goldenRatio)
+    /// Each cell is zero, or has the upper half of a key's hash and one more than the cache's index.
+    private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
+    private let isEmpty = Atomic(true)
+
+    package init() { for index in 0..<Self.cellCount { (cells + index).initialize(to: Atomic(0)) } }
+
+    deinit {
+        cells.deinitialize(count: Self.cellCount)
+        cells.deallocate()
+    }
+
+    /// Takes no lock, and writes nothing if the key has been recorded already.
+    package func record(_ id: KeyID) {
+        let word = id.hash & ~0xFFFF_FFFF | (UInt64(id.cache.value) + 1)
+        let index = Int(truncatingIfNeeded: (word &* multiplier.load(ordering: .relaxed)) &>> (64 - Self.indexBits))
+        guard cells[index].load(ordering: .relaxed) != word else { return }
+        cells[index].store(word, ordering: .relaxed)
+        if isEmpty.load(ordering: .relaxed) { isEmpty.store(false, ordering: .relaxed) }
+    }
+
+    /// Empties the table, and groups its keys by replica and cache.
+    package func drain(_ placement: Placement, me: PeerID, copies: (CacheIndex) -> Int) -> [Notice] {
+        if isEmpty.exchange(true, ordering: .relaxed) { return [] }
+        multiplier.store(multiplier.load(ordering: .relaxed) &* Self.goldenRatio, ordering: .relaxed)
+        var notices: [Notice] = [], positions: [UInt32: Int] = [:]  // The dictionary is used only for lookups.
+        for index in 0..<Self.cellCount where cells[index].load(ordering: .relaxed) != 0 {
+            let word = cells[index].exchange(0, ordering: .relaxed), cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))
+            for member in placement.peerIndices(of: Slot(hash: word), copies: copies(cache)) {
+                let replica = placement.members[Int(member)].id, group = UInt32(member) << 16 | UInt32(cache.value)
+                if replica == me { continue }
+                let position = positions[group] ?? notices.count
+                if position == notices.count {
+                    positions[group] = position
+                    notices.append(Notice(replica: replica, cache: cache))
+                }
+                withUnsafeBytes(of: UInt32(word >> 32).littleEndian) { notices[position].hashes.append(contentsOf: $0) }
+            }
+        }
+        return notices
+    }
+}
+
+extension ByteStore {
+    /// Counts a use of the entries that a ``RecentReads/Notice`` names.
+    package func noteReads(_ hashes: UnsafeRawBufferPointer, in cache: CacheIndex) {
+        for position in 0..<min(hashes.count / 4, RecentReads.cellCount) {
+            noteRead(hash: UInt32(littleEndian: hashes.loadUnaligned(fromByteOffset: position * 4, as: UInt32.self)), in: cache)
+        }
+    }
+}

@@ -1,0 +1,60 @@
+package import PeerCacheCore
+
+/// The answer to a `claim` request on the wire.
+///
+/// Peers of commit a5176cb do not know ``report``, and describe their copies with the other properties. Once those peers no longer need
+/// to join, this file can be deleted and the report can take the place of this type.
+package struct ClaimAnswer: Hashable, Sendable {
+    package var report: SlotReport?
+    /// The slots of which the peer has every entry. If a slot is also in ``partial``, the copy lacks the caches with few `copies`.
+    package var complete: SlotSet
+    /// The slots of which the peer has some entries.
+    package var partial: SlotSet
+    /// The slots that the peer owned last, with the clock readings at which it took them over.
+    package var owned: [SlotsSince]
+
+    package init(report: SlotReport? = nil, complete: SlotSet = .init(), partial: SlotSet = .init(), owned: [SlotsSince] = []) {
+        (self.report, self.complete, self.partial, self.owned) = (report, complete, partial, owned)
+    }
+}
+
+/// Translates between reports and the answers of a5176cb, so that both versions can share a cluster during a rolling deploy.
+extension ReplicaMachine {
+    func legacyReport(from answer: ClaimAnswer, of slots: SlotSet, by peer: PeerID) -> SlotReport {
+        // The peer has no origin, but its group is at least as old as the peer itself.
+        SlotReport(origin: startTime(of: peer) ?? 0, slots: slots) { slot in
+            let isComplete = answer.complete.contains(slot), isPartial = answer.partial.contains(slot)
+            guard isComplete || isPartial else { return nil }
+            var copy = SlotCopy(term: answer.owned[slot], rank: isPartial ? 1 : 0, isComplete: isComplete)
+            copy.isLastOwner = !isPartial && copy.term > 0
+            copy.isServing = copy.isLastOwner
+            return copy
+        }
+    }
+
+    func legacyAnswer(with report: SlotReport, of slots: SlotSet, to asker: PeerID) -> ClaimAnswer {
+        var answer = ClaimAnswer(report: report)
+        let askerIndex = placement.index(of: asker)
+        for slot in slots.slots {
+            guard let copy = report[slot], !copy.isStale else { continue }
+            if copy.isComplete { answer.complete.insert(slot) }
+            if copy.isComplete ? lacksCaches(of: slot, neededBy: askerIndex) : !copy.isEmpty { answer.partial.insert(slot) }
+            if copy.isLastOwner { answer.owned.insert(slot, since: copy.term) }
+        }
+        return answer
+    }
+
+    /// Whether a member may fetch a page of the slot.
+    ///
+    /// A replica of a5176cb may copy from the previous owner, which releases some caches as soon as the new owner serves. The page would
+    /// then look complete, so it is refused.
+    func canSendPage(of slot: Slot, to asker: PeerID) -> Bool {
+        guard states[slot].copy != nil else { return false }
+        return placement.owner(of: slot) == asker || !lacksCaches(of: slot, neededBy: placement.index(of: asker))
+    }
+
+    private func lacksCaches(of slot: Slot, neededBy member: Int?) -> Bool {
+        guard let rank = states[slot].copy?.rank, rank > 0 else { return false }
+        return hasCaches(between: placement.rank(of: member, in: slot), and: rank)
+    }
+}

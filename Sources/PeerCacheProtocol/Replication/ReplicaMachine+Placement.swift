@@ -1,0 +1,60 @@
+internal import PeerCacheCore
+
+/// Applies a new placement to every slot.
+extension ReplicaMachine {
+    mutating func move(to next: Placement, present nextPresent: [PeerID], copies nextCopies: [Int], _ effects: inout [Effect]) {
+        let before = placement, copiesBefore = copies, presentBefore = Set(present)  // The set is used only for lookups.
+        (placement, present, copies) = (next, nextPresent, nextCopies.sorted())
+        let appeared = present.filter { !presentBefore.contains($0) }, isPresent = Set(present).contains
+        newMembers = newMembers.filter(isPresent) + appeared
+        previousOwners = previousOwners.filter(isPresent)
+        missed.removeAll { peer, _ in !isPresent(peer) }
+        unchecked.removeAll { peer, _ in !isPresent(peer) }
+        // Reports and transfers are only valid under the placement that they were made for.
+        (polls, sources) = (SortedMap(), SortedMap())
+
+        // While no peer owns the slots, nothing delivers invalidations to them. A short gap is normal when the only peer is replaced.
+        let wasOwnerlessTooLong = ownerlessSince.map { now - $0 > configuration.ownerlessLimit } ?? false
+        ownerlessSince = next.isEmpty ? ownerlessSince ?? now : nil
+
+        let index = next.index(of: me), maxCopiesBefore = copiesBefore.last ?? 0
+        var replicated: [Slot] = []
+        for slot in Slot.all {
+            let old = states[slot].rank, new = next.rank(of: index, in: slot), oldOwner = before.owner(of: slot)
+            let hasNewOwner = oldOwner != next.owner(of: slot), hadCopy = states[slot].copy != nil
+            states[slot].rank = new
+            if new < maxCopies, states[slot].copy == nil {
+                states[slot].copy = SlotCopy(origin: origin, rank: new)
+                effects.append(.store(slot, .adopt))
+            }
+            // The first successor may have served the slot and may be gone, so this copy is no longer known to have every write.
+            if hasNewOwner, old != 0 { states[slot].copy?.isLastOwner = false }
+            if wasOwnerlessTooLong, hadCopy { states[slot].copy?.isStale = true }
+            let gainsCaches = old < maxCopiesBefore ? new < old && hasCaches(between: new, and: old) : new < maxCopies
+            if gainsCaches || next.isEmpty { states[slot].needsTransfer = true }
+
+            if new == 0 {
+                if let oldOwner, old != 0, !previousOwners.contains(oldOwner), isPresent(oldOwner) { previousOwners.append(oldOwner) }
+                if states[slot].phase != .owner { enter(.takingOver, slot, &effects) }
+            } else if states[slot].copy == nil {
+                if states[slot].published != .unavailable { enter(.absent, slot, &effects) }
+            } else if states[slot].phase != .replica || hasNewOwner || new != old || new >= maxCopies {
+                replicated.append(slot)
+            }
+        }
+        awaitOwner(of: replicated, &effects)
+
+        // A member that is older than this group may belong to an established one, which would have better copies of every slot.
+        let isMergingWithOlderGroup = appeared.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
+        if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
+    }
+
+    /// Whether some cache is replicated to the lower of two ranks and not to the higher one.
+    func hasCaches(between lower: UInt8, and higher: UInt8) -> Bool { copies.contains { lower < $0 && $0 <= higher } }
+
+    /// The clock reading at which a member of the placement started.
+    func startTime(of peer: PeerID) -> UInt64? {
+        guard let index = placement.index(of: peer), placement.members[index].started > 0 else { return nil }
+        return placement.members[index].started
+    }
+}

@@ -1,0 +1,160 @@
+package import PeerCacheCore
+
+/// Keeps replicas in sync with their owners (`Protocol.md, "Replicas"`).
+extension ReplicaMachine {
+    /// The slots for which this peer is waiting for one member.
+    struct OwnerPoll: Sendable {
+        var slots = SlotSet()
+        var call: CallID?
+        var sentAt = Instant.zero
+        var dueAt = Instant.zero
+    }
+
+    // MARK: On the replica
+
+    /// Keeps the copies of these slots unchanged until their owners serve them.
+    mutating func awaitOwner(of slots: [Slot], _ effects: inout [Effect]) {
+        for slot in slots {
+            enter(.awaitingOwner, slot, &effects)
+            states[slot].hasAwaitedReplicas = false
+            poll(rank: 0, about: slot)
+        }
+    }
+
+    /// Keeps the entries that this peer no longer replicates until the replicas that take its place have copied the slot. Otherwise the
+    /// owner would have the only copy for a while, and one crash would lose the slot. The replicas are polled from the highest rank down.
+    ///
+    /// - Returns: Whether there is anything to wait for.
+    private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
+        guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
+        let rank = states[slot].rank, surplus = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
+        guard let fewest = surplus.first, let most = surplus.last else { return false }
+        // The copy gets no more writes. After a crash the replicas supply those, but not for a cache that has no replicas.
+        if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
+        (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
+        (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
+        poll(rank: placement.peerIndices(of: slot, copies: most).count - 1, about: slot)
+        return true
+    }
+
+    private mutating func poll(rank: Int, about slot: Slot) {
+        stopPolling(about: slot)
+        (states[slot].awaitedRank, states[slot].call) = (rank, nil)
+        guard let member = awaitedMember(of: slot) else { return }
+        if !polls.contains(member) { polls[member] = OwnerPoll() }
+        polls.change(member) { $0.slots.insert(slot) }
+    }
+
+    mutating func stopPolling(about slot: Slot) {
+        if let member = awaitedMember(of: slot) { polls.change(member) { $0.slots.remove(slot) } }
+    }
+
+    private func awaitedMember(of slot: Slot) -> PeerID? {
+        placement.peerIndices(of: slot, copies: states[slot].awaitedRank + 1).last.map { placement.members[Int($0)].id }
+    }
+
+    mutating func pollOwners(_ effects: inout [Effect]) {
+        polls.removeAll { _, poll in poll.slots.isEmpty && poll.call == nil }
+        for owner in polls.keys {
+            guard let poll = polls[owner], poll.call == nil, poll.dueAt <= now else { continue }
+            let id = ask(.report(poll.slots, placement: placement.digest), of: owner, as: .ownerReport(owner, poll.slots), &effects)
+            for slot in poll.slots.slots { states[slot].call = id }
+            polls.change(owner) { [now] in ($0.call, $0.sentAt) = (id, now) }
+        }
+    }
+
+    mutating func ownerReported(
+        _ id: CallID, by member: PeerID, _ report: SlotReport?, about slots: SlotSet, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
+    ) {
+        guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
+        // A slow member is polled less often, so that the reports do not take the time that its transfers need.
+        let dueAt = now + (report == nil ? configuration.disagreementRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
+        polls.change(member) { ($0.call, $0.dueAt) = (nil, dueAt) }
+        guard let report else { return }
+        for slot in slots.slots where states[slot].call == id {
+            if states[slot].awaitedRank > 0 {
+                if report[slot]?.isCatchingUp != true { poll(rank: states[slot].awaitedRank - 1, about: slot) }
+            } else if let theirs = report[slot], theirs.isServing, !awaitReplicas(of: slot, &effects) {
+                follow(theirs, of: member, in: slot, isEmpty: isEmpty, &effects)
+            }
+        }
+    }
+
+    /// The owner serves the slot, so this peer can discard what it no longer replicates, and copy what it lacks.
+    private mutating func follow(
+        _ theirs: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
+    ) {
+        let rank = states[slot].rank
+        guard var own = states[slot].copy, rank < maxCopies else {
+            (states[slot].copy, states[slot].needsTransfer) = (nil, false)
+            enter(.absent, slot, &effects)
+            return effects.append(.store(slot, .forget))
+        }
+        if let fewest = copies.first, rank >= fewest, rank > own.rank { effects.append(.store(slot, .release(rank: Int(rank)))) }
+        (own.rank, own.isLastOwner) = (max(own.rank, rank), false)
+        states[slot].copy = own
+
+        var plan = TransferPlan(result: SlotCopy(origin: theirs.origin, term: theirs.term, rank: rank, isComplete: true))
+        plan.result.previousTerm = theirs.previousTerm
+        let isInSync = !states[slot].needsTransfer && own.term != 0 && (own.term == theirs.term || own.term == theirs.previousTerm)
+        if !isInSync, !(theirs.isEmpty && isEmpty(slot)) {
+            states[slot].needsTransfer = true
+            enter(.copying, slot, &effects)
+            plan.steps = [TransferPlan.Step(owner, .replace(keepingSince: now.hlc))]
+        }
+        start(plan, for: slot, &effects)
+    }
+
+    /// Records that this peer's copies may have missed writes, so that they are neither read nor chosen by a new owner.
+    mutating func markStale(_ slots: SlotSet, reportedBy reporter: PeerID, _ effects: inout [Effect]) {
+        var replicated: [Slot] = [], affectsTakeover = false
+        for slot in slots.slots {
+            guard let copy = states[slot].copy else { continue }
+            // The last owner has every write. Only its successor can have newer ones.
+            if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
+            states[slot].copy?.isStale = true
+            states[slot].needsTransfer = true
+            if states[slot].rank == 0 { affectsTakeover = true } else { replicated.append(slot) }
+        }
+        awaitOwner(of: replicated, &effects)
+        if affectsTakeover { restartTakeover(&effects) }
+    }
+
+    // MARK: On the owner
+
+    /// Records that a write could not be sent to a replica. The next notice informs the replica.
+    package mutating func markDirty(_ slot: Slot, at peer: PeerID) {
+        guard peer != me, present.contains(peer) else { return }
+        missed.insert(slot, for: peer)
+        check(slot, at: peer)
+    }
+
+    /// The missed writes that their replicas have not acknowledged yet.
+    var unacknowledgedMisses: SortedMap<PeerID, SlotSet> {
+        var all = missed
+        for case .missed(let peer, let slots) in calls.values { all.insert(slots, for: peer) }  // The order does not matter.
+        return all
+    }
+
+    /// Whether a replica may have taken a slot over while this peer was out of contact. Its notice is held back then, because marking its
+    /// copy stale would make this peer's older copy the base of the next takeover.
+    private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
+        guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
+        if let theirs = takeover?.reports[peer]?[slot] { return theirs.origin != own.origin || theirs.term > own.term }
+        return states[slot].needsTransfer || states[slot].phase == .takingOver || newMembers.contains(peer)
+    }
+
+    mutating func sendMissedNotices(_ effects: inout [Effect]) {
+        guard !missed.isEmpty, nextMissedNotice.map({ $0 <= now }) ?? true else { return }
+        nextMissedNotice = now + configuration.retryAfter
+        let all = missed
+        missed = SortedMap()
+        for (peer, slots) in zip(all.keys, all.values) {
+            var due = SlotSet()
+            for slot in slots.slots {
+                if mayBeSuccessor(peer, in: slot) { missed.insert(slot, for: peer) } else { due.insert(slot) }
+            }
+            if !due.isEmpty { ask(.missed(due, placement: placement.digest), of: peer, as: .missed(peer, due), &effects) }
+        }
+    }
+}

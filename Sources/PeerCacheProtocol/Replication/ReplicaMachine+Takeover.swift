@@ -1,0 +1,130 @@
+internal import PeerCacheCore
+
+/// Takes slots over: fence the other members, catch up from the best copy, and only then serve (`Protocol.md, "Takeover"`).
+extension ReplicaMachine {
+    /// One round of report requests. It has no timeout, because an unresponsive member may still be acting as the owner. The round ends
+    /// when every member has answered, or starts over when the failure detector changes the placement.
+    struct Takeover: Sendable {
+        enum Request: Hashable, Sendable {
+            case due(Instant)
+            case sent(CallID)
+        }
+
+        /// The slots that are being taken over. If it is empty, the round only asks the new members.
+        var slots: SlotSet
+        /// All slots that this peer owns. New members are asked about these.
+        var owned: SlotSet
+        var pending = SortedMap<PeerID, Request>()
+        var reports = SortedMap<PeerID, SlotReport>()
+    }
+
+    /// A takeover asks every member of a cluster up to this size.
+    private static let smallCluster = 64
+
+    mutating func authorityChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
+        authority = status
+        // The peers that this one has lost may still be running. If they come back, their group must count as the established one.
+        if status == .heldInIsolation { origin = now.hlc }
+        // Other members may have taken over while the lease had lapsed.
+        retakeOwnedSlots(&effects)
+    }
+
+    /// Marks all copies until they have been compared with those of the other members.
+    mutating func markDormant(_ effects: inout [Effect]) {
+        for slot in Slot.all { states[slot].copy?.isDormant = true }
+        awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)
+        retakeOwnedSlots(&effects)
+    }
+
+    /// Stops serving until the other members have confirmed that this peer's copies are still the best ones.
+    mutating func retakeOwnedSlots(_ effects: inout [Effect]) {
+        for slot in Slot.all where states[slot].phase == .owner {
+            states[slot].needsTransfer = true
+            enter(.takingOver, slot, &effects)
+        }
+        restartTakeover(&effects)
+    }
+
+    /// Starts a new round for every slot that is being taken over.
+    mutating func restartTakeover(after delay: Duration = .zero, _ effects: inout [Effect]) {
+        var round = Takeover(slots: SlotSet(), owned: SlotSet())
+        for slot in Slot.all where states[slot].rank == 0 {
+            round.owned.insert(slot)
+            guard states[slot].phase == .takingOver else { continue }
+            round.slots.insert(slot)
+            if states[slot].plan != nil { enter(.takingOver, slot, &effects) }
+        }
+        if round.owned.isEmpty { newMembers = [] }
+        if round.slots.isEmpty { previousOwners = [] }
+        for peer in newMembers + membersToAsk(about: round.slots) { round.pending[peer] = .due(now + delay) }
+        takeover = round.slots.isEmpty && round.pending.isEmpty ? nil : round
+    }
+
+    /// In a large cluster, only the previous owners, the members in the slots' preference lists and the leaving members can have copies.
+    private func membersToAsk(about slots: SlotSet) -> [PeerID] {
+        if slots.isEmpty { return [] }
+        if present.count <= Self.smallCluster { return present }
+        var listed = Set<UInt16>()  // Used only for lookups.
+        for slot in slots.slots { listed.formUnion(placement.peerIndices(of: slot, copies: Placement.ranksMax)) }
+        return previousOwners + present.filter { peer in placement.index(of: peer).map { listed.contains(UInt16(clamping: $0)) } ?? true }
+    }
+
+    mutating func memberReported(_ id: CallID, by peer: PeerID, _ report: SlotReport?, about slots: SlotSet, _ effects: inout [Effect]) {
+        guard takeover?.pending[peer] == .sent(id) else { return }
+        guard let report else {
+            takeover?.pending[peer] = .due(now + configuration.disagreementRetry)
+            return
+        }
+        takeover?.pending[peer] = nil
+        takeover?.reports[peer] = report
+        if report.origin != 0, origin == 0 || report.origin < origin {
+            let hadOrigin = origin != 0
+            origin = report.origin
+            if hadOrigin { return retakeOwnedSlots(&effects) }
+        }
+        guard newMembers.contains(peer) else { return }
+        newMembers.removeAll { $0 == peer }
+        let contested = slots.slots.filter { states[$0].phase == .owner && isContested($0, by: report[$0]) }
+        guard !contested.isEmpty else { return }
+        for slot in contested { enter(.takingOver, slot, &effects) }
+        restartTakeover(&effects)
+    }
+
+    /// Whether another member's copy may have writes that this owner lacks.
+    private func isContested(_ slot: Slot, by other: SlotCopy?) -> Bool {
+        guard let other, let own = states[slot].copy else { return false }
+        if other.isStale { return other.origin > own.origin && !other.isEmpty }
+        if other.origin != 0, other.origin != own.origin { return !other.isEmpty }
+        return other.term > own.term || (other.isLastOwner && !other.isEmpty)
+    }
+
+    mutating func advanceTakeover(isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
+        guard authority != .lapsed, let round = takeover else { return }
+        for (peer, request) in zip(round.pending.keys, round.pending.values) {
+            guard case .due(let time) = request, time <= now else { continue }
+            let slots = newMembers.contains(peer) ? round.owned : round.slots
+            let id = ask(.report(slots, placement: placement.digest), of: peer, as: .takeoverReport(peer, slots), &effects)
+            takeover?.pending[peer] = .sent(id)
+        }
+        guard round.pending.isEmpty else { return }
+        takeover = nil
+        // Peers that found a cluster together have the same placement, so they choose the same origin.
+        if origin == 0 { origin = placement.members.lazy.map(\.started).filter { $0 > 0 }.min() ?? now.hlc }
+
+        // Most slots have the same copies at the same members, so their plans are computed once.
+        var plans: [[SlotCopy?]: TransferPlan] = [:]  // Used only for lookups.
+        for slot in round.slots.slots {
+            guard var own = states[slot].copy else { continue }
+            own.isEmpty = isEmpty(slot)
+            let reported = round.reports.values.map { $0[slot] }, key = reported + [own]
+            let plan =
+                plans[key]
+                ?? TransferPlan(
+                    takingOver: own, as: me, others: zip(round.reports.keys, reported).compactMap { peer, copy in copy.map { (peer, $0) } },
+                    origin: origin, clock: now.hlc, startTimes: placement.members.map(\.started))
+            plans[key] = plan
+            if plan.discardsOwnCopy { effects.append(.store(slot, .release(rank: .max))) }
+            start(plan, for: slot, &effects)
+        }
+    }
+}

@@ -1,0 +1,144 @@
+package import PeerCacheCore
+
+/// Carries out transfer plans, one page at a time.
+extension ReplicaMachine {
+    /// The slots that wait for a page from one member.
+    ///
+    /// Each source has two calls in flight at most. The background call is limited by the transfer rate. The urgent call fetches the
+    /// slots that requests are waiting for, so that such a request takes about one more round trip.
+    struct Source: Sendable {
+        /// Slots that this peer is taking over. They come first, because nobody serves them meanwhile.
+        var owned = SlotSet()
+        var replicated = SlotSet()
+        var backgroundCall: CallID?
+        var urgentCall: CallID?
+        /// The first slot of the last urgent call.
+        var urgentCursor = 0
+        var retryAt = Instant.zero
+
+        var isIdle: Bool { owned.isEmpty && replicated.isEmpty && backgroundCall == nil && urgentCall == nil }
+
+        /// Urgent calls sweep over the slots. If each began at the lowest one, new requests for low slots would starve the high ones.
+        func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
+            let waiting = owned.intersection(demanded).slots, ahead = waiting.drop { $0.index < urgentCursor }
+            return Array((ahead.isEmpty ? waiting[...] : ahead).prefix(PullRequest.slotsMax))
+        }
+
+        mutating func remove(_ slot: Slot) {
+            owned.remove(slot)
+            replicated.remove(slot)
+        }
+    }
+
+    /// Returns how to apply each slot of the page that answers a call. Slots whose transfer has been cancelled are left out.
+    ///
+    /// The driver must apply the page before it passes the machine any other input.
+    package func pageModes(of id: CallID) -> [Slot: PageMode] {
+        guard case .pull(_, let request, _) = calls[id] else { return [:] }
+        var modes: [Slot: PageMode] = [:]
+        for slot in request.slots where states[slot].call == id { modes[slot] = states[slot].plan?.steps.first?.mode }
+        return modes
+    }
+
+    /// Returns the part of another member's request that this peer can send, or `nil` if the placements differ, because this peer may
+    /// then release the slots at any time. Peers of commit a5176cb send zero for the placement.
+    package func sendablePart(of request: PullRequest, to asker: PeerID, placement digest: UInt64) -> PullRequest? {
+        guard digest == 0 || digest == placement.digest else { return nil }
+        var part = request
+        part.slots = Array(request.slots.prefix { canSendPage(of: $0, to: asker) })
+        return part
+    }
+
+    /// If a single replacement is all that remains of the slot's takeover, returns the member that it is fetched from. No peer accepts
+    /// writes to the slot during the takeover, so that member's values are current (`Protocol.md, "Takeover"`).
+    package func takeoverSource(of slot: Slot) -> PeerID? {
+        guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps, steps.count == 1, case .replace = steps[0].mode
+        else { return nil }
+        return steps[0].source
+    }
+
+    mutating func start(_ plan: TransferPlan, for slot: Slot, _ effects: inout [Effect]) {
+        guard let step = plan.steps.first else {
+            (states[slot].copy, states[slot].needsTransfer) = (plan.result, false)
+            return enter(states[slot].rank == 0 ? .owner : .replica, slot, &effects)
+        }
+        (states[slot].plan, states[slot].call) = (plan, nil)
+        let isOwned = states[slot].rank == 0
+        if !sources.contains(step.source) { sources[step.source] = Source() }
+        sources.change(step.source) { if isOwned { $0.owned.insert(slot) } else { $0.replicated.insert(slot) } }
+    }
+
+    mutating func advanceTransfers(_ effects: inout [Effect]) {
+        refillAllowance()
+        sources.removeAll { _, source in source.isIdle }
+        for peer in sources.keys where sources[peer].map({ $0.retryAt <= now }) == true {
+            if let source = sources[peer], source.urgentCall == nil, !demanded.isEmpty {
+                pull(source.nextUrgentSlots(of: demanded), from: peer, isUrgent: true, &effects)
+            }
+            if let source = sources[peer], source.backgroundCall == nil, allowance > 0 {
+                let waiting = source.owned.isEmpty ? source.replicated : source.owned
+                pull(waiting.first(PullRequest.slotsMax), from: peer, isUrgent: false, &effects)
+            }
+        }
+    }
+
+    private mutating func pull(_ slots: [Slot], from peer: PeerID, isUrgent: Bool, _ effects: inout [Effect]) {
+        guard let first = slots.first else { return }
+        let request = PullRequest(slots: slots, bucket: states[first].nextBucket)
+        var since = UInt64.max
+        for slot in slots {
+            guard let mode = states[slot].plan?.steps.first?.mode else { continue }
+            since = min(since, mode.oldestNeeded)
+            if mode.isReplacement { effects.append(.store(slot, .beginReplacement)) }
+        }
+        let question = Question.pull(request, since: since, placement: placement.digest)
+        let id = ask(question, of: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
+        for slot in slots { states[slot].call = id }
+        sources.change(peer) { source in
+            for slot in slots { source.remove(slot) }
+            if isUrgent { (source.urgentCall, source.urgentCursor) = (id, first.index) } else { source.backgroundCall = id }
+        }
+    }
+
+    mutating func pulled(
+        _ id: CallID, from peer: PeerID, _ request: PullRequest, isUrgent: Bool, _ answer: Answer, _ effects: inout [Effect]
+    ) {
+        var (finished, nextBucket, delay) = (0, request.bucket, configuration.retryAfter)
+        if case .pulled(let count, let next, let bytes) = answer {
+            if !isUrgent { allowance -= bytes }
+            let madeProgress = count <= request.slots.count && (count > 0 || next > request.bucket)
+            if madeProgress { (finished, nextBucket, delay) = (count, next, .zero) }
+        } else if case .disagrees = answer {
+            effects.append(.synchronize(peer))
+            delay = configuration.disagreementRetry
+        }
+        let retryAt = now + delay
+        sources.change(peer) { source in
+            guard source.urgentCall == id || source.backgroundCall == id else { return }
+            if isUrgent { source.urgentCall = nil } else { source.backgroundCall = nil }
+            source.retryAt = retryAt
+        }
+
+        let current = request.slots.filter { states[$0].call == id }
+        if case .notHeld = answer { return sourceLostCopy(of: current, &effects) }
+        for (position, slot) in request.slots.enumerated() where states[slot].call == id {
+            guard var plan = states[slot].plan else { continue }
+            if position < finished { plan.steps.removeFirst() }
+            states[slot].nextBucket = position == finished ? nextBucket : 0
+            start(plan, for: slot, &effects)
+        }
+    }
+
+    /// The report that the plans were based on is out of date, so it has to be requested again.
+    private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
+        awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
+        if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.disagreementRetry, &effects) }
+    }
+
+    private mutating func refillAllowance() {
+        defer { allowanceAt = now }
+        guard let before = allowanceAt else { return }
+        let gained = Double(configuration.transferBytesPerSecond) * Double((now - before).nanosecondsSaturating) / 1e9
+        allowance = min(configuration.transferBytesPerSecond / 10, allowance + Int(min(gained, 1e12)))
+    }
+}

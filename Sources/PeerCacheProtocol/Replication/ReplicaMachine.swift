@@ -1,0 +1,216 @@
+package import PeerCacheCore
+
+/// Keeps this peer's copies of the primary-backup caches in step with the placement (`Protocol.md, "Replication"`).
+///
+/// As an owner, the machine takes slots over (`ReplicaMachine+Takeover.swift`). As a replica, it follows the owner
+/// (`ReplicaMachine+Replica.swift`). Both use the same transfers (`ReplicaMachine+Transfer.swift`).
+///
+/// This is a pure state machine with one instance per peer. Its driver supplies the time and carries out the effects.
+package struct ReplicaMachine: Sendable {
+    private(set) var me: PeerID
+    let configuration: ReplicaConfiguration
+    var placement = Placement.empty
+    var present: [PeerID] = []
+    /// The distinct `copies` options of the primary-backup caches, in ascending order.
+    var copies: [Int] = []
+    /// The largest number of voters of a strict cache. Anti-entropy covers strict caches too.
+    var voters = 0
+    /// The time at which the placement became empty, if it is empty.
+    var ownerlessSince: Instant?
+    var states = [SlotState](repeating: SlotState(), count: Slot.count)
+
+    // Takeover.
+    var authority = OwnershipLease.Status.lapsed
+    /// The ``SlotCopy/origin`` of this peer's group, or zero before its first takeover.
+    var origin: UInt64 = 0
+    var takeover: Takeover?
+    /// Members that have appeared and have not reported yet. They may bring writes from another group.
+    var newMembers: [PeerID] = []
+    /// Members that owned slots which this peer is still taking over.
+    var previousOwners: [PeerID] = []
+
+    // Replicas.
+    var polls = SortedMap<PeerID, OwnerPoll>()
+    /// Replicas that have to be told that they missed writes to these slots.
+    var missed = SortedMap<PeerID, SlotSet>()
+    var nextMissedNotice: Instant?
+
+    // Transfers.
+    var sources = SortedMap<PeerID, Source>()
+    /// Slots that requests are waiting for.
+    var demanded = SlotSet()
+    /// The number of bytes that background transfers may fetch now.
+    var allowance: Int
+    var allowanceAt: Instant?
+
+    // Anti-entropy.
+    /// Replicas, and the slots to compare with them.
+    var unchecked = SortedMap<PeerID, SlotSet>()
+    var suspects: [Suspect] = []
+    /// The next slot of the periodic comparison.
+    var repairHand = 0
+    var repairAt: Instant?
+    var repairsRunning = 0
+
+    var calls: [CallID: Call] = [:]
+    var lastCall: CallID = 0
+    var now = Instant.zero
+
+    package init(_ configuration: ReplicaConfiguration = .init(), me: PeerID) {
+        self.configuration = configuration
+        self.me = me
+        allowance = configuration.transferBytesPerSecond
+    }
+
+    /// Resets the machine for a new peer id. Answers to earlier calls are ignored.
+    package mutating func startOver(as me: PeerID) {
+        let last = lastCall
+        self = ReplicaMachine(configuration, me: me)
+        lastCall = last
+    }
+
+    /// Handles one input and appends its effects.
+    ///
+    /// - Parameter isEmpty: Returns whether the store has no entries and no eviction watermarks for a slot.
+    package mutating func handle(_ input: Input, now time: Instant, isEmpty: (Slot) -> Bool, into effects: inout [Effect]) {
+        now = max(now, time)
+        switch input {
+        case .placement(let placement, let present, let copies, let voters):
+            self.voters = voters
+            move(to: placement, present: present, copies: copies, &effects)
+        case .authority(let status): authorityChanged(to: status, &effects)
+        case .answered(let id, let answer): answered(id, answer, isEmpty: isEmpty, &effects)
+        case .resumed: markDormant(&effects)
+        case .returned:
+            retakeOwnedSlots(&effects)
+            markStale(SlotSet(Slot.all), reportedBy: me, &effects)
+        case .missed(let slots, let reporter): markStale(slots, reportedBy: reporter, &effects)
+        case .demand(let slots): for slot in slots.slots where states[slot].phase == .takingOver { demanded.insert(slot) }
+        case .tick: break
+        }
+        sendMissedNotices(&effects)
+        advanceTakeover(isEmpty: isEmpty, &effects)
+        pollOwners(&effects)
+        advanceTransfers(&effects)
+        advanceRepair(&effects)
+    }
+
+    /// Answers another member's report request. The driver calls this only if both have the same placement, which fences this peer: it
+    /// has already stopped serving the slots that the placement gives to others.
+    package mutating func answer(
+        to slots: SlotSet, of asker: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
+    ) -> ClaimAnswer {
+        let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
+        // A new member discards its copies when it hears that their owner is serving, so it has to report them first.
+        let hasReported = !newMembers.contains(asker)
+        let report = SlotReport(origin: authority == .lapsed ? 0 : origin, slots: slots) { slot in
+            guard var copy = states[slot].copy else { return nil }
+            // Replicas poll during a takeover and ignore the copy until it is served, so the store is not asked then.
+            copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
+            copy.isServing = states[slot].phase == .owner && hasReported
+            copy.hasLaggingReplica = lagging.contains(slot)
+            copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
+            return copy
+        }
+        // An owner asks for reports when it is about to start a new term.
+        let askerIndex = placement.index(of: asker)
+        awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: askerIndex, in: $0) == 0 }, &effects)
+        return legacyAnswer(with: report, of: slots, to: asker)
+    }
+
+    // MARK: Slot states
+
+    /// The digest of the placement that the machine was last given.
+    package var digest: UInt64 { placement.digest }
+
+    var maxCopies: Int { copies.last ?? 0 }
+
+    /// Moves a slot to another phase, which cancels whatever was in progress for it.
+    mutating func enter(_ phase: SlotState.Phase, _ slot: Slot, _ effects: inout [Effect]) {
+        if let plan = states[slot].plan {
+            if let source = plan.steps.first?.source { sources.change(source) { $0.remove(slot) } }
+            effects.append(.store(slot, .endReplacement))
+        }
+        if states[slot].phase == .awaitingOwner { stopPolling(about: slot) }
+        (states[slot].phase, states[slot].plan, states[slot].call, states[slot].nextBucket) = (phase, nil, nil, 0)
+        if phase != .takingOver { demanded.remove(slot) }
+        let availability = states[slot].availability(maxCopies: maxCopies)
+        guard availability != states[slot].published else { return }
+        states[slot].published = availability
+        effects.append(.publish(slot, availability))
+    }
+
+    /// Whether a slot can be compared with another member's copy. Repairing from a copy that is not in sync would spread stale entries.
+    ///
+    /// - Parameter isVoting: Whether this peer votes on the slot for a strict cache.
+    package func isComparable(_ slot: Slot, isVoting: Bool) -> Bool {
+        let phase = states[slot].phase
+        return phase == .owner || phase == .replica || (isVoting && phase == .absent)
+    }
+
+    // MARK: Progress
+
+    /// The number of slots that this peer has to take over or to copy.
+    package var unsettledCount: Int {
+        let maxCopies = maxCopies
+        // Indexing avoids a copy of each state, which would take most of the time.
+        return states.indices.count { states[$0].phase == .takingOver || (states[$0].needsTransfer && states[$0].rank < maxCopies) }
+    }
+
+    /// The number of slots that this peer keeps only until their new owner and replicas have them.
+    package var owedCount: Int { placement.isEmpty ? 0 : states.indices.count(where: isOwed) }
+
+    package var hasOwedSlots: Bool { !placement.isEmpty && states.indices.contains(where: isOwed) }
+
+    private func isOwed(_ index: Int) -> Bool {
+        states[index].phase == .awaitingOwner && (states[index].rank >= maxCopies || states[index].rank > states[index].copy?.rank ?? .max)
+    }
+
+    /// The number of slots in which a replica missed a write and has not been told yet.
+    package var dirtyCount: Int { unacknowledgedMisses.values.reduce(0) { $0 + $1.count } }
+
+    /// Whether the machine needs a tick every few milliseconds.
+    package var isBusy: Bool { (takeover != nil && authority != .lapsed) || !polls.isEmpty || !sources.isEmpty || !suspects.isEmpty }
+
+    // MARK: Calls
+
+    enum Call: Sendable {
+        case takeoverReport(PeerID, SlotSet)
+        case ownerReport(PeerID, SlotSet)
+        case pull(PeerID, PullRequest, isUrgent: Bool)
+        case compare(PeerID, [BucketIndex], isSecond: Bool)
+        case repair(PeerID, BucketIndex)
+        case missed(PeerID, SlotSet)
+    }
+
+    @discardableResult mutating func ask(_ question: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
+        lastCall += 1
+        calls[lastCall] = call
+        effects.append(.call(lastCall, question, to: peer))
+        return lastCall
+    }
+
+    private mutating func answered(_ id: CallID, _ answer: Answer, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
+        switch calls.removeValue(forKey: id) {
+        case .takeoverReport(let peer, let slots):
+            memberReported(id, by: peer, report(in: answer, of: slots, by: peer, &effects), about: slots, &effects)
+        case .ownerReport(let peer, let slots):
+            ownerReported(id, by: peer, report(in: answer, of: slots, by: peer, &effects), about: slots, isEmpty: isEmpty, &effects)
+        case .pull(let peer, let request, let isUrgent): pulled(id, from: peer, request, isUrgent: isUrgent, answer, &effects)
+        case .compare(let peer, let buckets, let isSecond): compared(buckets, with: peer, isSecond: isSecond, answer)
+        case .repair(let peer, let bucket):
+            repairsRunning -= 1
+            if case .repaired(let bytes) = answer { allowance -= bytes } else { check([bucket], at: peer) }
+        case .missed(let peer, let slots):
+            if case .reported = answer { return }
+            for slot in slots.slots { markDirty(slot, at: peer) }
+        case nil: break
+        }
+    }
+
+    private func report(in answer: Answer, of slots: SlotSet, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
+        if case .disagrees = answer { effects.append(.synchronize(peer)) }
+        guard case .reported(let answer) = answer else { return nil }
+        return answer.report ?? legacyReport(from: answer, of: slots, by: peer)
+    }
+}

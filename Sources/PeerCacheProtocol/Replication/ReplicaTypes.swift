@@ -1,0 +1,114 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// The intervals and limits of a ``ReplicaMachine``.
+package struct ReplicaConfiguration: Hashable, Sendable {
+    /// The delay before a member that has a different placement is asked again.
+    package var disagreementRetry: Duration = .milliseconds(10)
+    /// The delay before a failed transfer is retried, and the interval between notices of missed writes.
+    package var retryAfter: Duration = .milliseconds(250)
+    /// The interval at which an owner is asked whether it serves its slots yet.
+    package var ownerPollInterval: Duration = .milliseconds(100)
+    /// How long copies stay usable while no member owns any slot.
+    package var ownerlessLimit: Duration = .seconds(10)
+    /// The combined rate of all background transfers to this peer.
+    package var transferBytesPerSecond = 64 << 20
+    /// Every slot is compared with its replicas once in this time.
+    package var repairCycle: Duration = .seconds(240)
+    package var repairEvery: Duration = .seconds(1)
+    /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
+    package var secondLook: Duration = .seconds(2)
+    /// The limits on buckets that wait for a repair, and on concurrent repairs.
+    package var suspectsMax = 4_096
+    package var repairsMax = 4
+
+    package init() {}
+}
+
+extension ReplicaMachine {
+    package typealias CallID = UInt64
+
+    package enum Input: Sendable {
+        /// The placement or the set of caches has changed. `present` lists the other live members in the order of their ids, `copies` has
+        /// the `copies` options of the primary-backup caches, and `voters` is the largest number of voters of a strict cache.
+        case placement(Placement, present: [PeerID], copies: [Int], voters: Int = 0)
+        /// The status of this peer's ``OwnershipLease`` has changed.
+        case authority(OwnershipLease.Status)
+        /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
+        case answered(CallID, Answer)
+        /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
+        case resumed
+        /// Another member had declared this peer dead, so owners may have stopped replicating to it.
+        case returned
+        /// A member could not replicate writes of these slots to this peer.
+        case missed(SlotSet, reportedBy: PeerID)
+        /// Requests are waiting for these slots.
+        case demand(SlotSet)
+        case tick
+    }
+
+    package enum Question: Hashable, Sendable {
+        /// Asks for a ``SlotReport``. A member answers only if it has the same placement.
+        case report(SlotSet, placement: UInt64)
+        /// Tells a replica that it missed writes to these slots. It acknowledges with a report.
+        case missed(SlotSet, placement: UInt64)
+        /// Fetches a page, without the entries that are older than `since`, and applies it as ``ReplicaMachine/pageModes(of:)`` says.
+        case pull(PullRequest, since: UInt64, placement: UInt64)
+        /// Asks which of these buckets differ.
+        case compare([BucketIndex])
+        /// Brings both copies of a bucket to the newer version of each entry.
+        case repair(BucketIndex)
+    }
+
+    package enum Answer: Hashable, Sendable {
+        case reported(ClaimAnswer)
+        /// The member has a different placement.
+        case disagrees
+        /// A page has been applied. It finished the first `slots` slots of the request, and the next one continues at bucket `next`.
+        case pulled(slots: Int, next: Int, bytes: Int)
+        /// The member no longer has a copy of the first requested slot.
+        case notHeld
+        case differ([BucketIndex])
+        case repaired(bytes: Int)
+        /// The call failed.
+        case none
+    }
+
+    /// The driver must carry out the effects in order.
+    package enum Effect: Hashable, Sendable {
+        case store(Slot, StoreChange)
+        case publish(Slot, SlotAvailability)
+        case call(CallID, Question, to: PeerID)
+        /// Exchange member lists with this peer.
+        case synchronize(PeerID)
+    }
+
+    /// A change to a slot's entries of primary-backup caches.
+    package enum StoreChange: Hashable, Sendable {
+        /// Start accepting entries.
+        case adopt
+        /// Set the eviction watermarks aside, so that they do not reject the entries of a replacement.
+        case beginReplacement
+        case endReplacement
+        /// Discard the entries of caches that have at most `rank` copies.
+        case release(rank: Int)
+        /// Discard all entries and stop accepting new ones.
+        case forget
+    }
+}
+
+extension ByteStore {
+    /// Carries out a ``ReplicaMachine/StoreChange``. After `forget`, the driver also frees the slot unless a strict cache still uses it.
+    package func apply(_ change: ReplicaMachine.StoreChange, to slot: Slot, caches: [(index: CacheIndex, copies: Int)]) {
+        func affects(_ cache: CacheIndex, rank: Int = .max) -> Bool { caches.contains { $0.index == cache && $0.copies <= rank } }
+        switch change {
+        case .adopt: adopt(slot)
+        case .beginReplacement:
+            settle(slot) { affects($0) }
+            enter(slot, caches.map(\.index))
+        case .endReplacement: settle(slot) { affects($0) }
+        case .release(let rank): forget(slot) { affects($0, rank: rank) }
+        case .forget: forget(slot) { affects($0) }
+        }
+    }
+}

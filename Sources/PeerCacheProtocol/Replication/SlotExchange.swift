@@ -1,0 +1,128 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// Reads and changes the store for the messages that peers exchange about slots: reports, pages, comparisons and repairs.
+///
+/// The ``ReplicaMachine`` decides what to ask, and the driver carries the bytes. This type does everything in between, so that the library
+/// and the simulator run the same code. It is a snapshot of one peer, and is created for each message.
+package struct SlotExchange {
+    package struct Cache {
+        package let index: CacheIndex
+        let name: [UInt8]
+        let copies: Int
+        /// `nil` for a primary-backup cache.
+        let scheme: QuorumScheme?
+        let isReloadable: Bool
+        let secret: HashSecret
+
+        package init(index: CacheIndex, name: [UInt8], copies: Int, scheme: QuorumScheme? = nil, isReloadable: Bool, secret: HashSecret) {
+            (self.index, self.name, self.copies) = (index, name, copies)
+            (self.scheme, self.isReloadable, self.secret) = (scheme, isReloadable, secret)
+        }
+    }
+
+    private let store: ByteStore
+    private let placement: Placement
+    private let myIndex: Int?
+    private let caches: [Cache]
+    private let byIndex: [CacheIndex: Cache], byName: [[UInt8]: CacheIndex]  // Used only for lookups.
+    private let now: Tick
+    private let accepts: (Stamp) -> Bool
+
+    /// - Parameter accepts: Returns false for a stamp that is too far in the future.
+    package init(store: ByteStore, me: PeerID, placement: Placement, caches: [Cache], now: Tick, accepts: @escaping (Stamp) -> Bool) {
+        (self.store, self.placement, self.caches, self.now, self.accepts) = (store, placement, caches, now, accepts)
+        myIndex = placement.index(of: me)
+        byIndex = Dictionary(caches.map { ($0.index, $0) }) { first, _ in first }
+        byName = Dictionary(caches.map { ($0.name, $0.index) }) { first, _ in first }
+    }
+
+    private func holds(_ member: Int?, _ cache: CacheIndex, _ slot: Slot) -> Bool {
+        byIndex[cache].map { placement.rank(of: member, in: slot) < $0.copies } ?? false
+    }
+
+    // MARK: Reports
+
+    /// The stamp of each cache's latest `removeAll`. Reports and seals carry these, because the asker may have missed one.
+    package var clearedCaches: [(cache: [UInt8], floor: Stamp)] {
+        caches.map { (cache: $0.name, floor: store.cacheFloor($0.index)) }.filter { $0.floor > .zero }
+    }
+
+    package func encode(_ answer: ClaimAnswer) -> [UInt8] { PageWriter.claimAnswer(answer, floors: clearedCaches, tags: store.tagRemovals) }
+
+    /// - Parameter clear: Is called for each cache that the other peer has cleared.
+    package func readReport(_ bytes: UnsafeRawBufferPointer, clear: (UnsafeRawBufferPointer, Stamp) -> Void) -> ReplicaMachine.Answer {
+        guard let answer = try? PageReader.claimAnswer(bytes, floor: clear, tags: takeLegacyTagRemovals),
+            accepts(Stamp(clock: answer.report?.latestClock ?? 0, origin: 0))
+        else { return .none }
+        return .reported(answer)
+    }
+
+    package func takeLegacyTagRemovals(_ removals: [TagRemoval]) {
+        store.take(removals.filter { accepts(Stamp(clock: $0.clock, origin: 0)) })
+    }
+
+    // MARK: Pages
+
+    /// Returns `nil` if the store does not hold the first slot.
+    package func page(_ request: PullRequest, withExpired: Bool, since: UInt64 = 0) -> [UInt8]? {
+        store.page(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
+    }
+
+    /// Applies a page to the primary-backup caches. Returns `nil` if it is malformed.
+    package func apply(_ page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode]) -> PageResult? {
+        try? store.apply(page: page, asked: asked, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
+    }
+
+    /// Applies a page to the strict caches of one scheme. Returns `nil` if it is malformed.
+    package func apply(_ page: UnsafeRawBufferPointer, asked: PullRequest, scheme: QuorumScheme) -> PageResult? {
+        try? store.takeIn(page, asked: asked, isDoubtful: true, context(scheme))
+    }
+
+    /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its scheme.
+    private func context(_ scheme: QuorumScheme?, isRepair: Bool = false) -> PageContext {
+        PageContext(
+            cache: { byName[Array($0)] },
+            holds: { cache, slot in (isRepair || byIndex[cache]?.scheme == scheme) && holds(myIndex, cache, slot) },
+            isConcerned: { cache, _ in byIndex[cache].map { $0.scheme == scheme } ?? false },
+            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, dropsUnknown: scheme != nil)
+    }
+
+    // MARK: Anti-entropy
+
+    /// Summarises the entries of the caches that both peers hold.
+    package func summaries(of buckets: [BucketIndex], for other: PeerID, isComparable: (Slot) -> Bool) -> [BucketSummary] {
+        let otherIndex = placement.index(of: other)
+        return buckets.compactMap { bucket in
+            guard let slot = Slot(index: bucket.slot), isComparable(slot) else { return nil }
+            return store.summary(of: bucket, now: now) { holds(myIndex, $0, slot) && holds(otherIndex, $0, slot) }
+        }
+    }
+
+    package func differences(from summaries: [BucketSummary], of other: PeerID, isComparable: (Slot) -> Bool) -> [BucketIndex] {
+        let otherIndex = placement.index(of: other)
+        return store.differences(from: summaries, now: now, isComplete: isComparable) {
+            holds(myIndex, $0, $1) && holds(otherIndex, $0, $1)
+        }
+    }
+
+    /// Takes the newer entries from another peer's page of one bucket. Returns `nil` if the page is malformed.
+    ///
+    /// - Parameter ship: Is called, under the store's lock, with each entry that the other peer should hold and lacks.
+    package func repair(
+        _ bucket: BucketIndex, with page: UnsafeRawBufferPointer, of other: PeerID,
+        ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
+    ) -> PageResult? {
+        let otherIndex = placement.index(of: other)
+        return try? store.repair(bucket, with: page, context(nil, isRepair: true)) { id, key, info, value in
+            if holds(otherIndex, id.cache, id.slot) { ship(id, key, info, value) }
+        }
+    }
+}
+
+extension PullRequest {
+    /// Requests a single bucket, for a repair.
+    package init(only bucket: BucketIndex) {
+        self.init(slots: Slot(index: bucket.slot).map { [$0] } ?? [], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
+    }
+}

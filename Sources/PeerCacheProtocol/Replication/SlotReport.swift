@@ -1,0 +1,88 @@
+package import PeerCacheCore
+
+/// A peer's answer to a report request: its group, and its copies of the requested slots.
+package struct SlotReport: Hashable, Sendable {
+    /// The ``SlotCopy/origin`` of the peer's group, or zero if the peer is not authoritative.
+    package var origin: UInt64
+    /// The distinct descriptions. Slots move in large sets, so there are few of them.
+    private var copies: [SlotCopy] = []
+    /// For each slot, one more than its index in `copies`, or zero. The array is empty if the peer has no copies.
+    private var positions: [UInt16] = []
+
+    package init(origin: UInt64 = 0) { self.origin = origin }
+
+    package init(origin: UInt64, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
+        self.origin = origin
+        var known: [SlotCopy: UInt16] = [:]  // Used only for lookups.
+        for slot in slots.slots {
+            guard let copy = copy(slot) else { continue }
+            if positions.isEmpty { positions = [UInt16](repeating: 0, count: Slot.count) }
+            if let position = known[copy] {
+                positions[slot.index] = position
+            } else {
+                copies.append(copy)
+                (known[copy], positions[slot.index]) = (UInt16(copies.count), UInt16(copies.count))
+            }
+        }
+    }
+
+    package subscript(_ slot: Slot) -> SlotCopy? {
+        positions.isEmpty || positions[slot.index] == 0 ? nil : copies[Int(positions[slot.index]) - 1]
+    }
+
+    /// The latest clock reading in the report. The driver rejects a report from the future.
+    package var latestClock: UInt64 { copies.reduce(origin) { max($0, $1.origin, $1.term) } }
+}
+
+// MARK: Encoding
+
+extension SlotReport {
+    private static let headerBytes = 10, copyBytes = 26, positionBytes = 4
+
+    /// The format is described at `ClaimAnswer.report` in `peer.proto`.
+    package var bytes: [UInt8] {
+        var bytes: [UInt8] = []
+        func append(_ value: some FixedWidthInteger) { withUnsafeBytes(of: value.littleEndian) { bytes.append(contentsOf: $0) } }
+        append(origin)
+        append(UInt16(copies.count))
+        for copy in copies {
+            for clock in [copy.origin, copy.term, copy.previousTerm] { append(clock) }
+            let flags = [
+                copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica, copy.isDormant,
+                copy.isCatchingUp,
+            ]
+            bytes += [copy.rank, flags.reversed().reduce(0) { $0 << 1 | ($1 ? 1 : 0) }]
+        }
+        var slot = 0
+        while slot < positions.count {
+            if positions[slot] != 0 { append(UInt32(slot) | UInt32(positions[slot]) << 16) }
+            slot += 1
+        }
+        return bytes
+    }
+
+    package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
+        func read<Value: FixedWidthInteger & BitwiseCopyable>(_ offset: Int) -> Value {
+            Value(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: Value.self))
+        }
+        guard bytes.count >= Self.headerBytes else { throw .undecodable }
+        origin = read(0)
+        let count = Int(read(8) as UInt16), end = Self.headerBytes + count * Self.copyBytes
+        guard end <= bytes.count, (bytes.count - end).isMultiple(of: Self.positionBytes) else { throw .undecodable }
+        for offset in stride(from: Self.headerBytes, to: end, by: Self.copyBytes) {
+            let flags = bytes[offset + 25]
+            var copy = SlotCopy(origin: read(offset), term: read(offset + 8), rank: bytes[offset + 24])
+            copy.previousTerm = read(offset + 16)
+            (copy.isComplete, copy.isStale, copy.isLastOwner) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+            (copy.isEmpty, copy.isServing, copy.hasLaggingReplica) = (flags & 8 != 0, flags & 16 != 0, flags & 32 != 0)
+            (copy.isDormant, copy.isCatchingUp) = (flags & 64 != 0, flags & 128 != 0)
+            copies.append(copy)
+        }
+        if end < bytes.count { positions = [UInt16](repeating: 0, count: Slot.count) }
+        for offset in stride(from: end, to: bytes.count, by: Self.positionBytes) {
+            let pair: UInt32 = read(offset), slot = Int(pair & 0xFFFF), position = UInt16(pair >> 16)
+            guard slot < Slot.count, position <= count else { throw .undecodable }
+            positions[slot] = position
+        }
+    }
+}

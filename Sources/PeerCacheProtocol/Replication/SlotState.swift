@@ -1,0 +1,100 @@
+internal import PeerCacheCore
+
+/// Describes one peer's copy of a slot, so that a new owner can tell which copy is the best one.
+package struct SlotCopy: Hashable, Sendable {
+    /// Identifies the group of peers that wrote this copy: the clock reading at which the group was founded. When two groups merge, the
+    /// one with the earlier origin is the established one. Zero means that the origin is unknown, and counts as the reader's own.
+    package var origin: UInt64 = 0
+    /// The clock reading at which the owner of this copy took the slot over. That owner's stamps are at or above it, and the stamps of
+    /// earlier owners are below it.
+    package var term: UInt64 = 0
+    /// The term that ended in an orderly handoff to ``term``, or zero. A replica that was in sync with that term is in sync with this one.
+    package var previousTerm: UInt64 = 0
+    /// The copy covers the caches that have more than this many `copies`.
+    package var rank: UInt8 = 0
+    /// The copy has the whole slot as of the start of ``term``, and has received the replicated writes since.
+    package var isComplete = false
+    /// The copy is known to have missed writes.
+    package var isStale = false
+    /// This peer was the owner during ``term``, and no more than one other peer can have taken over since.
+    package var isLastOwner = false
+    /// This peer is in a cluster of two, and was paused for so long that the other one may have continued in isolation.
+    package var isDormant = false
+
+    // The remaining properties are only set in a ``SlotReport``.
+
+    /// The slot has no entries and no eviction watermarks, so there is nothing to transfer.
+    package var isEmpty = false
+    /// This peer owns the slot and has finished taking it over.
+    package var isServing = false
+    /// A replica missed one of this peer's writes and has not been told yet.
+    package var hasLaggingReplica = false
+    /// This peer is a replica of the slot, and still has to copy it from the owner.
+    package var isCatchingUp = false
+
+    package init(origin: UInt64 = 0, term: UInt64 = 0, rank: UInt8 = 0, isComplete: Bool = false, isLastOwner: Bool = false) {
+        (self.origin, self.term, self.rank, self.isComplete, self.isLastOwner) = (origin, term, rank, isComplete, isLastOwner)
+    }
+}
+
+/// What requests may do with this peer's copy of a slot.
+package enum SlotAvailability: UInt8, Sendable {
+    /// The copy is missing, incomplete or stale, or this peer is still taking the slot over.
+    case unavailable = 0
+    /// The copy can answer reads while the owner is unresponsive.
+    case replica = 1
+    /// This peer serves reads and writes.
+    case owner = 2
+}
+
+/// The state of one slot in the ``ReplicaMachine``.
+struct SlotState: Sendable {
+    enum Phase: UInt8, Sendable {
+        /// This peer has no copy.
+        case absent
+        /// This peer is the owner, and is asking the other members for their copies or transferring the best one.
+        case takingOver
+        /// This peer is the owner and serves the slot.
+        case owner
+        /// This peer waits for the owner to serve the slot. Until then it keeps its copy, because the owner may need it.
+        case awaitingOwner
+        /// This peer replaces its copy with the owner's.
+        case copying
+        /// This peer is in sync with the owner.
+        case replica
+    }
+
+    var phase = Phase.absent
+    /// This peer's position in the slot's preference list. The owner has rank 0.
+    var rank = UInt8.max
+    var copy: SlotCopy?
+    /// In the phase `awaitingOwner`, the rank of the member that is being polled.
+    var awaitedRank = 0
+    /// In the phase `awaitingOwner`, whether the new replicas have been polled or are being polled.
+    var hasAwaitedReplicas = false
+    /// The copy must be transferred again before it can be read, even if its term matches the owner's.
+    var needsTransfer = false
+    /// The transfers that are left, and the copy that results from them.
+    var plan: TransferPlan?
+    /// The bucket at which the current transfer continues.
+    var nextBucket = 0
+    /// The outstanding call about this slot. Answers to any other call are ignored.
+    var call: ReplicaMachine.CallID?
+    /// The availability that the driver was last given. It starts with all slots available, for peers that have no network.
+    var published = SlotAvailability.owner
+
+    func availability(maxCopies: Int) -> SlotAvailability {
+        switch phase {
+        case .absent, .takingOver: .unavailable
+        case .owner: .owner
+        case .awaitingOwner, .copying, .replica: rank < maxCopies && !needsTransfer ? .replica : .unavailable
+        }
+    }
+}
+
+extension [SlotState] {
+    subscript(_ slot: Slot) -> SlotState {
+        get { self[slot.index] }
+        _modify { yield &self[slot.index] }
+    }
+}

@@ -1,0 +1,136 @@
+package import PeerCacheCore
+
+/// How the entries of a transferred page are combined with the local ones. The associated values are clock readings.
+package enum PageMode: Hashable, Sendable {
+    /// The page replaces the local copy. Local writes at or after the reading are newer than the page, so they are kept.
+    case replace(keepingSince: UInt64)
+    /// The page replaces a local copy that another group of peers has written since the reading.
+    case replaceDiverged(since: UInt64)
+    /// The page adds the writes at or after the reading, which the local copy may have missed when the owner crashed.
+    case merge(since: UInt64)
+    /// The page comes from a copy that another group of peers has written since the reading. Earlier removals are taken too, because
+    /// that group may have acknowledged them before it noticed the partition.
+    case mergeDiverged(since: UInt64)
+    /// The page comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
+    case mergeRemovals
+
+    /// The source may leave out entries that are older than this reading.
+    package var oldestNeeded: UInt64 {
+        if case .merge(let since) = self { since } else { 0 }
+    }
+
+    package var isDiverged: Bool {
+        switch self {
+        case .replaceDiverged, .mergeDiverged, .mergeRemovals: true
+        case .replace, .merge: false
+        }
+    }
+
+    package var isReplacement: Bool {
+        switch self {
+        case .replace, .replaceDiverged: true
+        case .merge, .mergeDiverged, .mergeRemovals: false
+        }
+    }
+}
+
+/// The transfers that bring this peer's copy of a slot up to date.
+package struct TransferPlan: Hashable, Sendable {
+    package struct Step: Hashable, Sendable {
+        package var source: PeerID
+        package var mode: PageMode
+
+        package init(_ source: PeerID, _ mode: PageMode) { (self.source, self.mode) = (source, mode) }
+    }
+
+    /// The steps in the order in which they run. Only the first one can be a replacement.
+    package var steps: [Step] = []
+    /// The local copy is stale and there is no better one, so its entries must be discarded.
+    package var discardsOwnCopy = false
+    /// The description of the local copy after the last step.
+    package var result: SlotCopy
+}
+
+extension TransferPlan {
+    /// Plans a takeover from the copies that all members have reported (`Protocol.md, "Takeover"`).
+    ///
+    /// - Parameters:
+    ///   - others: The other members' copies, in the order of the members' ids.
+    ///   - origin: The origin of this peer's group.
+    ///   - clock: The hybrid clock's reading, which is past every stamp that the reporting members have seen.
+    ///   - startTimes: The clock readings at which the members started. A group with such an origin began empty.
+    package init(
+        takingOver own: SlotCopy, as me: PeerID, others: [(peer: PeerID, copy: SlotCopy)], origin: UInt64, clock: UInt64,
+        startTimes: [UInt64] = []
+    ) {
+        var all = others
+        all.append((me, own))
+        for index in all.indices where all[index].copy.origin == 0 { all[index].copy.origin = origin }
+        // A group that continued in isolation while a peer was paused is that peer's successor, although its origin is the later one.
+        let successors = all.map(\.copy).filter { $0.isComplete && !$0.isDormant && !$0.isStale && !startTimes.contains($0.origin) }
+        for index in all.indices where all[index].copy.isDormant && successors.contains(where: { $0.origin > all[index].copy.origin }) {
+            all[index].copy.isStale = true
+        }
+        let own = all[all.count - 1].copy
+        all.removeAll { !$0.copy.isComplete && $0.copy.isEmpty }
+
+        let established = all.lazy.filter { !$0.copy.isStale }.map(\.copy.origin).min() ?? origin
+        let base = Self.best(of: all.filter { $0.copy.origin == established })
+        let baseTerm = base?.copy.term ?? 0
+        let latestTerm = all.lazy.filter { $0.copy.origin == established }.map(\.copy.term).max() ?? 0
+        // The last owner has every write, so the other copies have nothing to add.
+        let isOrderly = base?.copy.isLastOwner == true && baseTerm == latestTerm
+
+        /// The clock reading from which a copy may have writes that the established group never saw.
+        func divergence(of copy: SlotCopy) -> UInt64? {
+            if copy.origin != established { return copy.origin }
+            return copy.isLastOwner && copy.term < baseTerm ? baseTerm : nil
+        }
+
+        result = SlotCopy(origin: origin, term: max(clock, latestTerm &+ 1), isComplete: true, isLastOwner: true)
+        if let base, base.peer != me, !(base.copy.isEmpty && own.isEmpty) {
+            let mode: PageMode =
+                if !own.isStale, let since = divergence(of: own) { .replaceDiverged(since: since) } else {
+                    .replace(keepingSince: isOrderly || own.origin != established ? clock : baseTerm)
+                }
+            steps.append(Step(base.peer, mode))
+        }
+        discardsOwnCopy = base == nil && own.isStale
+
+        let rest = all.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
+        let stepsForBase = steps.count
+        for (peer, copy) in rest where !isOrderly && divergence(of: copy) == nil && (base != nil || !copy.isStale) {
+            // A merge is subject to the eviction watermarks that its own entries raise, so an empty copy starts with a replacement.
+            let isFirstCopy = base == nil && steps.isEmpty && (own.isEmpty || own.isStale)
+            steps.append(Step(peer, isFirstCopy ? .replace(keepingSince: 0) : .merge(since: baseTerm)))
+        }
+        // A diverged value never replaces an existing one, so the copy with the latest values has to come first.
+        for isLastOwner in [true, false] {
+            for (peer, copy) in rest where !copy.isStale && copy.isLastOwner == isLastOwner {
+                if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
+            }
+        }
+        for (peer, copy) in rest where copy.isStale && copy.origin > established {
+            steps.append(Step(peer, .mergeRemovals))
+        }
+
+        // The replicas stay in sync if this peer continues with exactly the last owner's content.
+        guard let base, isOrderly, steps.count == stepsForBase, established == origin else { return }
+        if base.peer == me {
+            (result.term, result.previousTerm) = (own.term, own.previousTerm)
+        } else if !base.copy.hasLaggingReplica, own.isEmpty || divergence(of: own) == nil {
+            result.previousTerm = baseTerm
+        }
+    }
+
+    /// Chooses the complete copy of the latest term that covers the most caches. The last one wins a tie, which is this peer's.
+    private static func best(of all: [(peer: PeerID, copy: SlotCopy)]) -> (peer: PeerID, copy: SlotCopy)? {
+        let usable = all.filter { $0.copy.isComplete && !$0.copy.isStale }
+        guard let latest = usable.max(by: { $0.copy.term < $1.copy.term })?.copy else { return nil }
+        func quality(_ copy: SlotCopy) -> (Int, UInt64, Int) { (-Int(copy.rank), copy.term, copy.isLastOwner ? 1 : 0) }
+        // A replica that is not yet aware of an orderly handoff is still in sync.
+        return usable.reversed()
+            .filter { $0.copy.term == latest.term || ($0.copy.term == latest.previousTerm && latest.previousTerm != 0) }
+            .max { quality($0.copy) < quality($1.copy) }
+    }
+}

@@ -1,0 +1,70 @@
+internal import CPeerWire
+internal import CProtobufC
+internal import PeerCacheMembership
+package import PeerCacheStore
+
+/// Translates tags for peers of commit a5176cb, which know at most seven tags of four bytes for a value.
+///
+/// If such a peer stored a value without all of its tags, a removal could miss the value. So a value whose tags do not fit reaches the peer
+/// as a removal or as a miss.
+package enum LegacyTags {
+    package static let countMax = 7
+    private static let tagBytes = 4
+
+    /// Whether a legacy peer can represent the tags.
+    package static func fit(_ tags: ValueTags) -> Bool { tags.count <= countMax && tags != .tooMany }
+
+    /// Returns the legacy form of a list of tags, or nil if they do not fit.
+    static func encode(_ bytes: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard let tags = ValueTags(bytes), fit(tags) else { return nil }
+        return tags.tags.map(\.legacyHash.littleEndian).withUnsafeBytes { Array($0) }
+    }
+
+    static func decode(_ data: ProtobufCBinaryData) throws(WireError) -> ValueTags {
+        let bytes = UnsafeRawBufferPointer(data)
+        guard bytes.count.isMultiple(of: tagBytes), bytes.count <= countMax * tagBytes else { throw .undecodable }
+        return ValueTags(
+            hashes: stride(from: 0, to: bytes.count, by: tagBytes).map {
+                UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: $0, as: UInt32.self))
+            })
+    }
+
+    /// Encodes a request that has tags for a legacy peer.
+    static func pack(_ message: Peercache__Request, _ append: WireEncoder.Append) {
+        var message = message
+        let tags = encode(UnsafeRawBufferPointer(message.tags))
+        message.tags = ProtobufCBinaryData()
+        if tags == nil, message.kind == RequestKind.fill.rawValue {
+            // The waiting readers get the value, and the owner does not store it.
+            message.flags |= RequestFlags.unstored.rawValue
+        } else if tags == nil {
+            message.flags |= RequestFlags.tombstone.rawValue
+            message.value = ProtobufCBinaryData()
+        }
+        (tags ?? []).withUnsafeBytes { tags in
+            message.legacy_tags = .init(tags)
+            WireEncoder.pack(&message, field: 2, append)
+        }
+    }
+
+    /// Encodes a response that has tags for a legacy peer.
+    static func pack(_ message: Peercache__Response, _ append: WireEncoder.Append) {
+        var message = message
+        let tags = encode(UnsafeRawBufferPointer(message.tags))
+        message.tags = ProtobufCBinaryData()
+        if tags == nil {
+            // In a `load` response, the missing time to live says that there is no old value.
+            (message.value, message.ttl_ms) = (ProtobufCBinaryData(), 0)
+            if message.status == ResponseStatus.ok.rawValue { message.status = ResponseStatus.absent.rawValue }
+        }
+        (tags ?? []).withUnsafeBytes { tags in
+            message.legacy_tags = .init(tags)
+            WireEncoder.pack(&message, field: 3, append)
+        }
+    }
+}
+
+extension MemberRecord {
+    /// Whether the peer needs ``LegacyTags``.
+    package var hasLegacyTags: Bool { versionHigh < Self.exactTags }
+}

@@ -1,0 +1,181 @@
+internal import CPeerWire
+internal import CProtobufC
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// Reads the values of requests and answers about slots.
+package enum PageReader {
+    /// What a page says of one bucket.
+    package struct Bucket {
+        package var index: BucketIndex
+        package var floor: Stamp
+        package var entries: [WireEntry]
+        /// The floors of caches that the other is still gathering; their index as in an entry.
+        package var gathered: [(cache: Int, floor: Stamp)] = []
+        /// Upper limits on ``floor`` for some caches, by name. They are the same for all buckets of a page.
+        package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+    }
+
+    static func unpack<Message, Result>(
+        _ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
+        _ body: (Message) throws(WireError) -> Result
+    ) throws(WireError) -> Result {
+        let arena = BumpArena()
+        // An entry that only says a zero floor takes four bytes.
+        arena.reset(cap: WireDecoder.arenaCap(frameBytes: 2 * bytes.count))
+        guard let message = arena.unpack(bytes, initialize) else { throw .undecodable }
+        return try body(message)
+    }
+
+    /// Calls `body` for each bucket of a page, with the names of the caches that its entries refer to.
+    /// - Returns: how many slots of the request are finished, and where the next one goes on.
+    package static func page(
+        _ bytes: UnsafeRawBufferPointer, _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
+    ) throws(WireError) -> (slots: Int, next: Int) {
+        try unpack(bytes, peercache__page__init) { message throws(WireError) in
+            guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
+            var names: [UnsafeRawBufferPointer] = []
+            for data in UnsafeBufferPointer(start: message.caches, count: message.n_caches) {
+                guard data.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
+                names.append(UnsafeRawBufferPointer(data))
+            }
+            var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
+            try floors(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
+            for pointer in WireDecoder.elements(message.buckets, message.n_buckets) {
+                let raw = pointer.pointee
+                guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
+                var bucket = Bucket(index: index, floor: Stamp(clock: raw.floor_clock, origin: raw.floor_origin), entries: [])
+                bucket.watermarks = watermarks
+                bucket.entries.reserveCapacity(raw.n_entries)
+                for entry in WireDecoder.elements(raw.entries, raw.n_entries) {
+                    bucket.entries.append(try Self.entry(entry.pointee, caches: names.count))
+                }
+                for floor in WireDecoder.elements(raw.gathered, raw.n_gathered) {
+                    let entry = try Self.entry(floor.pointee, caches: names.count)
+                    bucket.gathered.append((entry.cache, entry.stamp))
+                }
+                body(bucket, names)
+            }
+            guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
+            return (Int(message.slots), Int(message.next))
+        }
+    }
+
+    private static func entry(_ message: Peercache__Entry, caches: Int) throws(WireError) -> WireEntry {
+        guard message.key.len <= WireLimits.keyBytesMax else { throw .keyTooLong }
+        let isHidden = message.tags.len > 0 && message.legacy_tags.len == 0
+        let rawKind = isHidden ? WireEntry.Kind.value.rawValue : message.tagged_kind > 0 ? message.tagged_kind - 1 : message.kind
+        var tags = ValueTags(UnsafeRawBufferPointer(message.tags))
+        if message.tags.len == 0, message.legacy_tags.len > 0 { tags = try LegacyTags.decode(message.legacy_tags) }
+        guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
+        return WireEntry(
+            cache: Int(message.cache), key: UnsafeRawBufferPointer(message.key),
+            value: UnsafeRawBufferPointer(isHidden ? message.hidden_value : message.value), tags: tags,
+            stamp: Stamp(clock: message.stamp_clock, origin: message.stamp_origin),
+            ttlMilliseconds: message.ttl_ms == 0 ? nil : message.ttl_ms - 1, kind: kind)
+    }
+
+    package static func pull(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> PullRequest {
+        try unpack(bytes, peercache__pull__init) { message throws(WireError) in
+            guard message.n_slots <= PullRequest.slotsMax, message.bucket < UInt32(BucketIndex.perSlot) else { throw .tooManyItems }
+            let slots = try all(message.slots, message.n_slots) { Slot(index: $0) }
+            return PullRequest(slots: slots, bucket: Int(message.bucket), isBucketOnly: message.bucket_only != 0)
+        }
+    }
+
+    package static func claim(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> (slots: SlotSet, isMissed: Bool) {
+        try unpack(bytes, peercache__claim__init) { message throws(WireError) in (try slots(message.slots), message.missed != 0) }
+    }
+
+    /// Calls `floor` for each cache that was cleared, and `tags` with what is known of removed tags.
+    package static func claimAnswer(
+        _ bytes: UnsafeRawBufferPointer, floor: (UnsafeRawBufferPointer, Stamp) -> Void, tags: ([TagRemoval]) -> Void = { _ in }
+    ) throws(WireError) -> ClaimAnswer {
+        try unpack(bytes, peercache__claim_answer__init) { message throws(WireError) in
+            try floors(message.floors, message.n_floors, floor)
+            tags(try tagRemovals(message.tag_removals))
+            var answer = ClaimAnswer(
+                complete: try slots(message.complete), partial: try slots(message.partial), owned: try times(message.owned, message.n_owned)
+            )
+            if message.report.len > 0 { answer.report = try SlotReport(UnsafeRawBufferPointer(message.report)) }
+            return answer
+        }
+    }
+
+    static func times(
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__Ownership>?>?, _ count: Int
+    ) throws(WireError) -> [SlotsSince] {
+        guard count <= SlotsSince.countMax else { throw .tooManyItems }
+        var times: [SlotsSince] = []
+        for pointer in WireDecoder.elements(pointers, count) {
+            times.append(SlotsSince(since: pointer.pointee.since, slots: try slots(pointer.pointee.slots)))
+        }
+        return times
+    }
+
+    static func floors(
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheFloor>?>?, _ count: Int,
+        _ body: (UnsafeRawBufferPointer, Stamp) -> Void
+    ) throws(WireError) {
+        guard count <= WireLimits.itemsMax else { throw .tooManyItems }
+        for pointer in WireDecoder.elements(pointers, count) {
+            guard pointer.pointee.cache.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
+            body(
+                UnsafeRawBufferPointer(pointer.pointee.cache), Stamp(clock: pointer.pointee.clock, origin: pointer.pointee.origin))
+        }
+    }
+
+    static func tagRemovals(_ data: ProtobufCBinaryData) throws(WireError) -> [TagRemoval] {
+        let bytes = UnsafeRawBufferPointer(data)
+        guard bytes.count.isMultiple(of: TagRemoval.wireBytes), bytes.count / TagRemoval.wireBytes <= TagRemoval.countMax else {
+            throw .undecodable
+        }
+        return stride(from: 0, to: bytes.count, by: TagRemoval.wireBytes).map { start in
+            TagRemoval(
+                place: UInt16(littleEndian: bytes.loadUnaligned(fromByteOffset: start, as: UInt16.self)),
+                clock: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: start + 2, as: UInt64.self)))
+        }
+    }
+
+    static func slots(_ data: ProtobufCBinaryData) throws(WireError) -> SlotSet {
+        guard let slots = SlotSet(UnsafeRawBufferPointer(data)) else { throw .undecodable }
+        return slots
+    }
+
+    /// Slots or buckets by their numbers.
+    static func all<Element>(
+        _ numbers: UnsafePointer<UInt32>?, _ count: Int, _ element: (Int) -> Element?
+    ) throws(WireError) -> [Element] {
+        let elements = UnsafeBufferPointer(start: numbers, count: count).compactMap { element(Int($0)) }
+        guard elements.count == count else { throw .undecodable }
+        return elements
+    }
+
+    package static func compare(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketSummary] {
+        try unpack(bytes, peercache__compare__init) { message throws(WireError) in
+            let count = message.n_buckets
+            guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words, message.n_floor_clocks == count,
+                message.n_floor_origins == count
+            else { throw .tooManyItems }
+            var summaries: [BucketSummary] = []
+            for position in 0..<count {
+                guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
+                let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
+                summaries.append(
+                    BucketSummary(
+                        index: index, floor: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
+                        digest: BucketDigest(
+                            newestUnit: words[BucketDigest.units + 1], cells: Array(words.prefix(BucketDigest.units)),
+                            older: words[BucketDigest.units])))
+            }
+            return summaries
+        }
+    }
+
+    package static func differences(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketIndex] {
+        try unpack(bytes, peercache__compare__init) { message throws(WireError) in
+            guard message.n_buckets <= BucketSummary.countMax else { throw .tooManyItems }
+            return try all(message.buckets, message.n_buckets) { BucketIndex(index: $0) }
+        }
+    }
+}

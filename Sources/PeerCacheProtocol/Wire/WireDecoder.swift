@@ -1,0 +1,188 @@
+internal import CPeerWire
+internal import CProtobufC
+internal import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheStore
+
+/// Decodes frames that a peer sent: protobuf-c into a capped arena, then one check per message that turns it into a Swift value.
+///
+/// One per connection; not shared between threads.
+package final class WireDecoder {
+    private let arena = BumpArena()
+
+    package init() {}
+
+    /// Bytes of memory that the structs of a frame of `count` bytes may take. The fixed part is for many small items: an answer without a
+    /// value takes 6 bytes on the wire and some 200 in memory.
+    package static func arenaCap(frameBytes count: Int) -> Int { min(256 * 1024 + 16 * count, 4 * 1024 * 1024) }
+
+    /// Memory the last frame took.
+    package var arenaBytesTaken: Int { arena.taken }
+
+    /// The clock of a frame without decoding the rest, or nil when the frame does not begin with it.
+    package static func clock(of frame: UnsafeRawBufferPointer) -> UInt64? {
+        guard frame.count >= 9, frame[0] == 0x09 else { return nil }
+        return UInt64(littleEndian: frame.loadUnaligned(fromByteOffset: 1, as: UInt64.self))
+    }
+
+    /// Decodes one frame and calls `body` for each message in it, after the whole frame has been checked for shape. Pointers in the messages
+    /// are valid during the call of `body` only.
+    ///
+    /// Throws when the frame is not acceptable; messages before the bad one may have been delivered. Close the connection then.
+    /// - Complexity: O(bytes); memory as ``arenaCap(frameBytes:)``.
+    package func decode(_ frame: UnsafeRawBufferPointer, _ body: (WireMessage) -> Void) throws(WireError) {
+        guard frame.count <= WireLimits.frameBytesMax else { throw .frameTooLong }
+        arena.reset(cap: Self.arenaCap(frameBytes: frame.count))
+        defer { arena.releaseExtraBlocks() }
+        guard let message = arena.unpack(frame, peercache__peer_frame__init) else { throw .undecodable }
+        for count in [
+            message.n_requests, message.n_responses, message.n_chunks, message.n_gossip, message.n_cancels, message.n_invalidations,
+            message.n_chunks_taken,
+        ]
+        where count > WireLimits.itemsMax { throw .tooManyItems }
+
+        if let hello = message.hello { body(.hello(try Self.hello(hello.pointee))) }
+        for gossip in Self.elements(message.gossip, message.n_gossip) {
+            if let gossip = try Self.gossip(gossip.pointee) { body(.gossip(gossip)) }
+        }
+        for invalidation in Self.elements(message.invalidations, message.n_invalidations) {
+            body(.invalidation(Self.invalidation(invalidation.pointee)))
+        }
+        for request in Self.elements(message.requests, message.n_requests) {
+            let decoded = try Self.request(request.pointee)
+            if request.pointee.legacy_tags.len == 0 { body(decoded) } else { try Self.deliver(decoded, request.pointee.legacy_tags, body) }
+        }
+        for response in Self.elements(message.responses, message.n_responses) {
+            let decoded = WireMessage.response(try Self.response(response.pointee))
+            if response.pointee.legacy_tags.len == 0 {
+                body(decoded)
+            } else {
+                try Self.deliver(decoded, response.pointee.legacy_tags, body)
+            }
+        }
+        for chunk in Self.elements(message.chunks, message.n_chunks) {
+            body(
+                .chunk(
+                    id: chunk.pointee.id, isResponse: chunk.pointee.response != 0, bytes: UnsafeRawBufferPointer(chunk.pointee.bytes)))
+        }
+        for count in UnsafeBufferPointer(start: message.chunks_taken, count: message.n_chunks_taken) {
+            body(.taken(chunks: Int(count)))
+        }
+        for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) { body(.cancel(id: id)) }
+        if message.goodbye != 0 {
+            // A reason of a later version is still a goodbye.
+            body(.goodbye(UInt8(exactly: message.goodbye - 1).flatMap(Goodbye.init(rawValue:)) ?? .idle))
+        }
+    }
+
+    /// Calls `body` with a message whose tags came in the legacy form.
+    private static func deliver(_ message: WireMessage, _ legacyTags: ProtobufCBinaryData, _ body: (WireMessage) -> Void) throws(WireError)
+    {
+        let tags = try LegacyTags.decode(legacyTags)
+        tags.bytes.withUnsafeBytes { tags in
+            switch message {
+            case .request(var request):
+                request.tags = tags
+                body(.request(request))
+            case .response(var response):
+                response.tags = tags
+                body(.response(response))
+            default: body(message)
+            }
+        }
+    }
+
+    private static func hello(_ message: Peercache__Hello) throws(WireError) -> WireHello {
+        guard let member = message.member else { throw .badMember }
+        var settings = SettingsFingerprint(hashKey: message.hash_fingerprint)
+        settings.placementRule = message.placement_rule
+        settings.slots = message.slots
+        settings.bucketsPerSlot = message.buckets_per_slot
+        var hello = WireHello(record: try Member(member.pointee).record, settings: settings)
+        hello.clockWeight = max(0, Int(message.clock_weight) - 1)
+        return hello
+    }
+
+    private static func kind(_ number: UInt32) -> RequestKind? {
+        switch number {
+        // As peers of commit 923598c say it of values with tags.
+        case 27: .set
+        case 29: .store
+        default: RequestKind(rawValue: number)
+        }
+    }
+
+    private static func request(_ message: Peercache__Request) throws(WireError) -> WireMessage {
+        guard let kind = kind(message.kind) else { return .unknownRequest(id: message.id) }
+        var request = WireRequest(kind: kind, cache: try cacheName(message.cache))
+        request.id = message.id
+        request.deadlineMilliseconds = message.deadline_ms
+        request.type = message.type
+        request.key = try key(message.key)
+        request.value = UnsafeRawBufferPointer(message.value)
+        request.ttlMilliseconds = ttl(message.ttl_ms)
+        request.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
+        request.flags = RequestFlags(rawValue: message.flags).intersection(.all)
+        guard message.chunked <= UInt64(WireLimits.valueBytesCeiling) else { throw .frameTooLong }
+        request.chunkedBytes = message.chunked
+        request.lease = message.lease == 0 && kind == .fill ? message.placement : message.lease
+        request.placement = request.lease == 0 ? message.placement : 0
+        request.scheme = message.scheme
+        request.guardStamp = Stamp(clock: message.guard_clock, origin: message.guard_origin)
+        if message.trace.len <= WireLimits.traceBytesMax { request.trace = UnsafeRawBufferPointer(message.trace) }
+        request.tags = try tags(message.tags)
+        return .request(request)
+    }
+
+    private static func response(_ message: Peercache__Response) throws(WireError) -> WireResponse {
+        var response = WireResponse(id: message.id, status: status(message.status))
+        response.value = UnsafeRawBufferPointer(message.value)
+        response.ttlMilliseconds = ttl(message.ttl_ms)
+        response.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
+        guard message.chunked <= UInt64(WireLimits.valueBytesCeiling) else { throw .frameTooLong }
+        response.chunkedBytes = message.chunked
+        response.message = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(message.message).prefix(WireLimits.messageBytesMax))
+        response.lease = message.lease == 0 && response.status == .load ? message.placement : message.lease
+        response.placement = response.lease == 0 ? message.placement : 0
+        response.near = message.near
+        response.sourceVersion = message.source_version
+        response.copiedThrough = message.copied_through
+        response.miss = WireMiss(rawValue: message.miss)
+        response.tags = try tags(message.tags)
+        return response
+    }
+
+    private static func invalidation(_ message: Peercache__Invalidation) -> WireInvalidation {
+        let stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
+        return WireInvalidation(
+            message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp), number: message.number)
+    }
+
+    private static func key(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
+        guard data.len <= WireLimits.keyBytesMax else { throw .keyTooLong }
+        return UnsafeRawBufferPointer(data)
+    }
+
+    private static func tags(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
+        let tags = UnsafeRawBufferPointer(data)
+        guard ValueTags.isValid(tags) else { throw .undecodable }
+        return tags
+    }
+
+    private static func cacheName(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
+        guard data.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
+        return UnsafeRawBufferPointer(data)
+    }
+
+    /// A status of a later version is one that this version cannot act on.
+    private static func status(_ raw: UInt32) -> ResponseStatus { ResponseStatus(rawValue: raw) ?? .unsupported }
+
+    static func ttl(_ encoded: UInt64) -> UInt64? { encoded == 0 ? nil : encoded - 1 }
+
+    /// The structs a repeated field points at. protobuf-c leaves no nil among them.
+    static func elements<Struct>(
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Struct>?>?, _ count: Int
+    ) -> some Sequence<UnsafeMutablePointer<Struct>> {
+        UnsafeBufferPointer(start: pointers, count: count).lazy.compactMap { $0 }
+    }
+}

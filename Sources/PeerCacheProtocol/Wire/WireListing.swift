@@ -1,0 +1,51 @@
+internal import CPeerWire
+internal import CProtobufC
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// The value of a request for keys, and of its answer.
+package struct WireListing: Hashable, Sendable {
+    /// The first bucket that is wanted; in the answer the first that is not listed, ``BucketIndex/count`` at the end.
+    package var next: Int
+    /// Those that are wanted, whoever owns them; empty: those that the asked peer owns. In the answer those of which it may not have all.
+    package var slots: SlotSet
+    /// In an answer: as a ``WireKeys``.
+    package var keys: [UInt8]
+
+    package init(next: Int, slots: SlotSet = SlotSet(), keys: [UInt8] = []) { (self.next, self.slots, self.keys) = (next, slots, keys) }
+
+    package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
+        self = try PageReader.unpack(bytes, peercache__listing__init) { message throws(WireError) in
+            guard message.next <= UInt32(BucketIndex.count) else { throw .undecodable }
+            return WireListing(
+                next: Int(message.next), slots: try PageReader.slots(message.slots), keys: Array(UnsafeRawBufferPointer(message.keys)))
+        }
+    }
+
+    package var bytes: [UInt8] {
+        slots.bytes.withUnsafeBytes { slots in
+            keys.withUnsafeBytes { keys in
+                var message = empty(peercache__listing__init)
+                (message.next, message.slots, message.keys) = (UInt32(clamping: next), .init(slots), .init(keys))
+                return PageWriter.packed(&message)
+            }
+        }
+    }
+}
+
+extension ByteStore {
+    /// Builds the answer to a request for a cache's keys, starting at the bucket `first`.
+    ///
+    /// - Parameter incomplete: The slots that may have keys which this store lacks. The answer names those among the listed slots.
+    package func keys(
+        of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, incomplete: SlotSet = SlotSet()
+    ) -> WireListing {
+        var keys: [UInt8] = []
+        let next = listKeys(of: cache, from: first, now: now, isWanted: isWanted) { key in
+            WireKeys.append(key, to: &keys)
+            return keys.count
+        }
+        let listed = first / BucketIndex.perSlot..<(next + BucketIndex.perSlot - 1) / BucketIndex.perSlot
+        return WireListing(next: next, slots: SlotSet(incomplete.slots.filter { listed.contains($0.index) }), keys: keys)
+    }
+}

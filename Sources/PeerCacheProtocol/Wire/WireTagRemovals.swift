@@ -1,0 +1,43 @@
+internal import CPeerWire
+internal import CProtobufC
+package import PeerCacheStore
+
+/// The value of a `removeTags` request.
+package struct WireTagRemovals: Hashable, Sendable {
+    /// The maximum number of records in one request. It keeps the request within one frame, so it stays in order with other requests.
+    package static let countMax = 4096
+
+    package var records: [TagRemovalRecord]
+    /// The origin tags of the members that the caller contacts itself. The receiver forwards the records to its other peers. The list is
+    /// empty in a request that is itself forwarded.
+    package var recipients: [UInt32]
+
+    package init(records: [TagRemovalRecord], recipients: [UInt32] = []) { (self.records, self.recipients) = (records, recipients) }
+
+    package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
+        self = try PageReader.unpack(bytes, peercache__tag_removals__init) { message throws(WireError) in
+            guard message.n_tags <= Self.countMax, message.n_recipients <= WireLimits.membersMax else { throw .tooManyItems }
+            guard message.n_tags == message.n_clocks else { throw .undecodable }
+            let tags = UnsafeBufferPointer(start: message.tags, count: message.n_tags)
+            let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
+            return WireTagRemovals(
+                records: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: $1) },
+                recipients: Array(UnsafeBufferPointer(start: message.recipients, count: message.n_recipients)))
+        }
+    }
+
+    package var bytes: [UInt8] {
+        var message = empty(peercache__tag_removals__init)
+        var tags = records.map(\.tag.rawValue), clocks = records.map(\.clock), recipients = recipients
+        return tags.withUnsafeMutableBufferPointer { tags in
+            clocks.withUnsafeMutableBufferPointer { clocks in
+                recipients.withUnsafeMutableBufferPointer { recipients in
+                    (message.n_tags, message.tags) = (tags.count, tags.baseAddress)
+                    (message.n_clocks, message.clocks) = (clocks.count, clocks.baseAddress)
+                    (message.n_recipients, message.recipients) = (recipients.count, recipients.baseAddress)
+                    return PageWriter.packed(&message)
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+package import PeerCacheCore
+
+extension ByteStore {
+    /// Entries that are looked at for one listing, and bytes of keys, before it ends with a bucket.
+    private static let entriesMax = 16_384, keyBytesMax = 64 << 10
+
+    /// The keys of a cache that have values, from a bucket on: whole buckets, so more than the limits if the last one has many.
+    /// - Parameters:
+    ///   - isWanted: whether the keys of a slot are listed. Asked for each key, under the shard's lock.
+    ///   - append: Adds a key to the listing, and returns the listing's new size in bytes. Runs under the shard's lock.
+    /// - Returns: The first bucket that was not listed, or `BucketIndex.count` at the end.
+    /// - Complexity: O(entries of all caches in these buckets), a lock for some dozens of them.
+    package func listKeys(
+        of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, append: (UnsafeRawBufferPointer) -> Int
+    ) -> Int {
+        var nextBucket = first, entries = 0, keyBytes = 0
+        var hash = UInt64(max(0, first)) << 15
+        while hash < 1 << 32 {
+            if hash & 0x7FFF == 0 {
+                nextBucket = Int(hash >> 15)
+                guard entries < Self.entriesMax, keyBytes < Self.keyBytesMax else { break }
+            }
+            guard let shard = shard(ofSlot: Int(hash >> 18)) else { break }
+            let (count, next) = shard.pointee.lock.withLock { shard in
+                shard.keys(of: cache.value, from: UInt32(truncatingIfNeeded: hash), now: now) { hash, key in
+                    guard let slot = Slot(index: Int(hash >> 18)), isWanted(slot) else { return }
+                    keyBytes = append(key)
+                }
+            }
+            entries += count
+            hash = max(hash + 1, next)
+        }
+        return hash >= 1 << 32 ? BucketIndex.count : nextBucket
+    }
+}
+
+extension Shard {
+    /// The keys of a cache that have values, in the index block that a hash leads to, from the hash on, in no order.
+    /// - Returns: entries of the block, and the first hash behind it.
+    fileprivate func keys(
+        of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void
+    ) -> (count: Int, next: UInt64) {
+        let place = index.place(hash)
+        var count = 0
+        index.forEach(in: place.word) { handle in
+            count += 1
+            let entry = entries[handle]
+            guard entry.cache == cache, entry.hash >= hash, !entry.state.isTombstone, !entry.isAbsence, !entry.isDead(at: now),
+                !isCleared(entry)
+            else {
+                return
+            }
+            body(entry.hash, key(entry))
+        }
+        return (count, index.end(of: place, hash))
+    }
+}

@@ -1,0 +1,158 @@
+internal import PeerCacheCore
+
+/// Tag removal in the store: it maintains the ``TagRemovalLog`` within the memory limit, and sweeps out the values that the log has removed.
+extension ByteStore {
+    private static let tagSlotsMin = 128, tagSlotsMax = 1 << 17
+    /// The sweep releases a shard's lock after it has examined about this many entries and tags.
+    private static let tagSweepWorkPerLock = 2048
+
+    package var tagLog: TagRemovalLog { shared.tags.pointee }
+
+    /// Removes the values that have one of the tags and are not newer than its record. They are misses as soon as this returns.
+    ///
+    /// This takes constant time for each record, unless records arrive faster than ``sweepRemovedTags(workMax:)`` makes room for them. The
+    /// caller then finishes the sweep itself.
+    package func removeTags(_ records: some Sequence<TagRemovalRecord>, in cache: CacheIndex) {
+        let log = tagLog
+        for record in records where record.clock > 0 {
+            // The lock is released after each step, so that removals of tags that already have a record do not wait for a whole sweep.
+            var isInserted = false
+            while !isInserted {
+                log.maintenance.withLock { maintenance in
+                    isInserted = log.insert(record, in: cache)
+                    if !isInserted { makeRoomForTagRemovals(&maintenance) }
+                }
+            }
+        }
+    }
+
+    /// Drops every stored value of a cache that has any tag and is not newer than `clock`. This is the fallback for a peer that has missed
+    /// removals whose records no longer exist. It takes time in proportion to the number of entries in the store.
+    package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
+        if tagLog.hasDroppedAll(in: cache, through: clock) { return }
+        defer { tagLog.noteDroppedAll(in: cache, through: clock) }
+        var cursor: UInt64? = 0
+        while let start = cursor {
+            cursor = dropTaggedValues(from: start) { _, entry in entry.cache == cache.value && entry.clock <= clock }
+        }
+    }
+
+    /// Continues the sweep that lets the log discard its previous generation. Call it regularly.
+    /// - Parameter workMax: About how many entries and tags to examine.
+    package func sweepRemovedTags(workMax: Int) {
+        for _ in 0..<max(1, workMax / Self.tagSweepWorkPerLock) {
+            guard tagLog.maintenance.withLock({ continueTagSweep(&$0) }) else { return }
+        }
+    }
+
+    /// Returns the tags of a stored value.
+    package func tags(_ id: KeyID, _ key: RawSpan) -> ValueTags {
+        key.withUnsafeBytes { key in
+            shard(of: id).pointee.lock.withLock { shard in
+                let handle = shard.find(id, key)
+                guard handle != 0, !shard.isCleared(shard.entries[handle]) else { return .empty }
+                return shard.withTags(shard.entries[handle]) { ValueTags($0) } ?? .empty
+            }
+        }
+    }
+
+    // MARK: Memory of the log
+
+    /// Doubles the current generation, up to a 64th of the store's limit. At that size it sweeps one more slice of the store, and
+    /// rotates the generations when the sweep is complete.
+    private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
+        let log = tagLog, slotCount = log.slotCount
+        let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)
+        let larger = max(Self.tagSlotsMin, slotCount * 2)
+        guard slotCount == 0 || larger <= slotsMax else {
+            if continueTagSweep(&maintenance) { return }
+            log.rotate()
+            maintenance.sweepCursor = 0
+            return
+        }
+        reserveForTags(TagRemovalTable.charge(slotCount: larger) - TagRemovalTable.charge(slotCount: slotCount))
+        log.grow(toSlots: larger)
+    }
+
+    /// Takes memory from the budget, and evicts values if that is necessary.
+    func reserveForTags(_ bytes: Int) {
+        while !shared.budget.pointee.reserve(bytes) {
+            // A removal must not be lost. If nothing can be evicted now, the regular sweep restores the limit later.
+            do { try makeRoom(forFixed: bytes) } catch { return shared.budget.pointee.take(bytes) }
+        }
+    }
+
+    // MARK: Sweeping
+
+    /// Sweeps one slice of the store. Returns whether more is left.
+    private func continueTagSweep(_ maintenance: inout TagRemovalLog.Maintenance) -> Bool {
+        maintenance.sweepCursor = maintenance.sweepCursor.flatMap { dropTaggedValues(from: $0) { $0.hasRemovedTag($1) } }
+        return maintenance.sweepCursor != nil
+    }
+
+    /// Drops the matching tagged values in one slice of the key hashes. Returns the hash at which the next slice begins, if there is one.
+    private func dropTaggedValues(from start: UInt64, where isRemoved: (borrowing Shard, EntryRef) -> Bool) -> UInt64? {
+        shard(ofSlot: Int(start >> 18))?.pointee.lock.withLock { shard in
+            shard.dropTaggedValues(from: start, workMax: Self.tagSweepWorkPerLock, where: isRemoved)
+        }
+    }
+}
+
+extension Shard {
+    /// Whether one of the entry's tags was removed after the value was written.
+    @inline(never)
+    func hasRemovedTag(_ entry: EntryRef) -> Bool {
+        let log = shared.tags.pointee
+        return withTags(entry) { log.isRemoved($0, in: CacheIndex(entry.cache), clock: entry.clock) }
+    }
+
+    /// Whether a value must be discarded because it arrives after one of its tags was removed.
+    ///
+    /// Discarding raises the bucket's eviction watermark, which would reject older values of other keys in the same transfer. So a written or
+    /// transferred value is stored, as a miss, as long as a later sweep is sure to find it.
+    @inline(never)
+    func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
+        let log = shared.tags.pointee
+        if request.isExplicit { return log.isRemovedByPreviousGeneration(request.tags, in: request.id.cache, clock: stamp.clock) }
+        return log.isRemoved(request.tags, in: request.id.cache, clock: stamp.clock, assumeDiscardedMatch: true)
+    }
+
+    /// Calls `body` with the entry's tags. They follow the key, and both always fit into the first chunk.
+    func withTags<Result>(_ entry: EntryRef, _ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+        let key = key(entry), end = key.baseAddress.map { $0 + key.count }
+        return body(UnsafeRawBufferPointer(start: end, count: end == nil ? 0 : Int(entry.tagCount) * ValueTags.tagBytes))
+    }
+
+    /// The latest known stamp of a key. If the value was removed by a tag, this is above the value's stamp, so that an update which read the
+    /// value notices the removal.
+    func guardStamp(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> Stamp {
+        let handle = find(id, key)
+        guard handle != 0 else { return floor(id) }
+        let entry = entries[handle]
+        guard isCleared(entry) else { return entry.stamp }
+        return entry.tagCount > 0 ? max(floor(id), entry.stamp.successor) : floor(id)
+    }
+
+    /// Drops matching tagged values, one block of the index at a time, and returns the hash at which to continue.
+    fileprivate mutating func dropTaggedValues(
+        from start: UInt64, workMax: Int, where isRemoved: (borrowing Shard, EntryRef) -> Bool
+    ) -> UInt64 {
+        var cursor = start, work = 0
+        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
+            while cursor < index.hashes.upperBound, work < workMax {
+                let hash = UInt32(truncatingIfNeeded: cursor), place = index.place(hash)
+                cursor = index.end(of: place, hash)
+                var count = 0
+                index.forEach(in: place.word) { handle in
+                    work += 1 + Int(entries[handle].tagCount)
+                    guard entries[handle].tagCount > 0 else { return }
+                    handles[count] = handle
+                    count += 1
+                }
+                for handle in handles[..<count] where isRemoved(self, entries[handle]) { drop(handle, .cleared) }
+            }
+        }
+        publishAge()
+        return cursor
+    }
+}

@@ -1,0 +1,305 @@
+internal import PeerCacheCore
+internal import Synchronization
+
+/// What half and double the memory would change, in reads since the store was made.
+package struct MemoryOutlook: Hashable, Sendable {
+    /// Hits that half the memory would not have had.
+    package var lostByHalf = 0.0
+    /// Misses that double the memory would have answered.
+    package var gainedByDouble = 0.0
+
+    package init(lostByHalf: Double = 0, gainedByDouble: Double = 0) {
+        (self.lostByHalf, self.gainedByDouble) = (lostByHalf, gainedByDouble)
+    }
+}
+
+/// Finds out what other sizes of the memory would do, from a sample of the keys of fixed size: SHARDS (Waldspurger et al., "Efficient MRC Construction with
+/// SHARDS", FAST 2015), and small models of the store that evict as it does (the same, "Cache Modeling and Optimization using Miniature Simulations",
+/// USENIX ATC 2017).
+///
+/// The sample is the keys whose hash is below a threshold, and the threshold sinks when there are too many. Three models of half, the present and double the
+/// memory hold them, each as much smaller as the sample is.
+///
+/// Where we differ: only the difference between the models is used, not their hit ratios. Keys that are read all the time hit at any size, so it does not
+/// matter whether one of them is in the sample.
+struct MemorySample: ~Copyable {
+    /// One key in so many at first. With more of them reads take longer, with fewer the figures of stores of some thousand entries are inexact.
+    private static let firstShare: UInt32 = 16
+    /// Most keys: so many stay within a hundredth, as the paper has it, and in the processor's cache.
+    private static let keysMax = 8191
+    /// For the sketches of the models: a least size, and then for each key.
+    private static let sketchBytes = 2048, sketchBytesPerKey = 24
+    private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
+
+    /// Half a hundredth of the store at most.
+    private static func keys(limit: Int) -> Int { min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1)) }
+
+    private let threshold: Atomic<UInt32>
+    private let models: Lock<SampledKeys>
+
+    init(limit: Int, policy: PolicyKind) {
+        threshold = Atomic(.max / Self.firstShare)
+        models = Lock(
+            SampledKeys(
+                countMax: Self.keys(limit: limit), policy: policy, room: MemoryRoom(half: limit / 2, same: limit, double: 2 * limit)))
+    }
+
+    /// Bytes counted.
+    static func charge(limit: Int) -> Int { AllocatorClass.charge((keys(limit: limit) + 1) * keyBytes + sketchBytes) }
+
+    /// Whether the key is in the sample: its lowest bits decide, the store's index and shards go by the highest.
+    @inline(__always)
+    func has(_ hash: UInt64) -> Bool { UInt32(truncatingIfNeeded: hash) < threshold.load(ordering: .relaxed) }
+
+    /// A key of the sample is looked for. If another thread is at the models, the read does not count: it must wait for nobody.
+    @inline(never)
+    func read(_ hash: UInt64, now: Tick) {
+        let share = threshold.load(ordering: .relaxed)
+        _ = models.withLockIfAvailable { $0.read(UInt32(truncatingIfNeeded: hash), share, now: now) }
+    }
+
+    /// A key of the sample has a value.
+    /// - Parameters:
+    ///   - cost: what the store charges for it.
+    ///   - explicit: not filled after a miss.
+    @inline(never)
+    func wrote(_ hash: UInt64, cost: Int, expiry: Tick?, explicit: Bool) {
+        _ = models.withLockIfAvailable { models in
+            var share = threshold.load(ordering: .relaxed)
+            while models.isFull, share > 1 {
+                share /= 2
+                threshold.store(share, ordering: .relaxed)
+                models.keep(below: share)
+            }
+            models.wrote(UInt32(truncatingIfNeeded: hash), share, cost: cost, expiry: expiry, explicit: explicit)
+        }
+    }
+
+    /// A key of the sample was removed.
+    @inline(never)
+    func removed(_ hash: UInt64) { _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) } }
+
+    /// - Parameter room: from now on.
+    func outlook(_ room: MemoryRoom) -> MemoryOutlook {
+        models.withLock { models in
+            models.room = room
+            // The threshold only sinks: after a time with many keys the sample begins anew.
+            if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.firstShare {
+                models.keep(below: 0)
+                threshold.store(.max / Self.firstShare, ordering: .relaxed)
+            }
+            return models.outlook
+        }
+    }
+}
+
+/// What all entries together may be charged with, in bytes, at each size of the memory.
+struct MemoryRoom: Sendable {
+    var half: Int, same: Int, double: Int
+
+    subscript(_ model: Int) -> Int { model == 0 ? half : model == 1 ? same : double }
+}
+
+/// The keys of the sample that any of the three models holds: 0 has half the memory, 1 the present, 2 double.
+///
+/// This type must not be private. Without whole-module optimisation, Swift 6.3.1 then emits a second destructor for it that never returns.
+struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reached through the lock only
+    private let policies: UnsafeMutablePointer<EvictionPolicy>
+    private let keys: UnsafeMutablePointer<SampledKey>
+    private let links: UnsafeMutablePointer<SampledLink>
+    /// By hash the first key of a chain.
+    private let chains: UnsafeMutablePointer<UInt16>
+    private let chainMask: Int
+    private let countMax: Int
+    /// Keys 1...used were taken once.
+    private var used = 0
+    private var free = 0
+    private var count = 0
+    var room: MemoryRoom
+    private(set) var outlook = MemoryOutlook()
+
+    /// With its links and its part of the chains.
+    static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
+
+    /// - Parameter countMax: at most 65,534.
+    init(countMax: Int, policy: PolicyKind, room: MemoryRoom) {
+        self.countMax = countMax
+        self.room = room
+        let count = countMax + 1, chainCount = ByteStore.powerOfTwo(atMost: count)
+        keys = .allocate(capacity: count)
+        links = .allocate(capacity: 3 * count)
+        links.initialize(repeating: SampledLink(), count: 3 * count)
+        chains = .allocate(capacity: chainCount)
+        chains.initialize(repeating: 0, count: chainCount)
+        chainMask = chainCount - 1
+        policies = .allocate(capacity: 3)
+        for model in 0..<3 { (policies + model).initialize(to: EvictionPolicy(policy, movesOnEveryHit: true)) }
+    }
+
+    deinit {
+        for model in 0..<3 { policies[model].releaseMemory(SampleMemory()) }
+        policies.deinitialize(count: 3)
+        policies.deallocate()
+        keys.deallocate()
+        links.deallocate()
+        chains.deallocate()
+    }
+
+    var isFull: Bool { free == 0 && used == countMax }
+    /// Fewer than an eighth of the keys are taken.
+    var isSparse: Bool { 8 * count < countMax }
+
+    @inline(__always)
+    private func entries(_ model: Int) -> SampledEntries { SampledEntries(keys: keys, links: links + model * (countMax + 1)) }
+
+    @inline(__always)
+    private func isHeld(_ handle: UInt32, by model: Int) -> Bool { entries(model).queue(handle) != 0 }
+
+    // MARK: Events
+
+    /// - Parameter share: of the keys, as the threshold.
+    mutating func read(_ hash: UInt32, _ share: UInt32, now: Tick) {
+        let handle = find(hash)
+        guard handle != 0 else { return }
+        let key = keys[Int(handle)]
+        if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
+        let weight = Double(UInt32.max) / Double(max(1, share))
+        let (half, same, double) = (isHeld(handle, by: 0), isHeld(handle, by: 1), isHeld(handle, by: 2))
+        // A smaller memory may also hold what a larger one does not.
+        if same != half { outlook.lostByHalf += same ? weight : -weight }
+        if double != same { outlook.gainedByDouble += double ? weight : -weight }
+        // What misses is loaded.
+        if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, share, explicit: false) }
+        if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, share, explicit: false) }
+        if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, share, explicit: false) }
+    }
+
+    mutating func wrote(_ hash: UInt32, _ share: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
+        var handle = find(hash)
+        if handle == 0 {
+            guard let taken = take(hash) else { return }
+            handle = taken
+        }
+        let costBefore = Int(keys[Int(handle)].cost)
+        keys[Int(handle)].cost = UInt32(clamping: cost)
+        keys[Int(handle)].expiry = expiry?.value ?? 0
+        keys[Int(handle)].expires = expiry != nil
+        for model in 0..<3 {
+            if !isHeld(handle, by: model) {
+                insert(handle, into: model, share, explicit: explicit)
+            } else if explicit || cost != costBefore {
+                policies[model].replaced(handle, costBefore: costBefore, explicit: explicit, era: 0, entries(model))
+            }
+        }
+    }
+
+    mutating func remove(_ hash: UInt32) {
+        let handle = find(hash)
+        if handle != 0 { drop(handle) }
+    }
+
+    /// The threshold has sunk.
+    mutating func keep(below share: UInt32) {
+        guard used > 0 else { return }
+        for handle in 1...UInt32(used) where keys[Int(handle)].hash >= share && (0..<3).contains(where: { isHeld(handle, by: $0) }) {
+            drop(handle)
+        }
+    }
+
+    /// One key may be larger than the whole model: its like would be in a sample of every size.
+    private mutating func insert(_ handle: UInt32, into model: Int, _ share: UInt32, explicit: Bool) {
+        let entries = entries(model), cost = entries.cost(handle)
+        let costMax = Int(Double(room[model]) * Double(share) / Double(UInt32.max))
+        while policies[model].cost + cost > costMax {
+            let victim = policies[model].victim(incoming: cost, era: 0, entries)
+            if victim == 0 { break }
+            policies[model].removed(victim, entries)
+            if !(0..<3).contains(where: { isHeld(victim, by: $0) }) { forget(victim) }
+        }
+        policies[model].inserted(handle, explicit: explicit, era: 0, entries)
+        if policies[model].isResizeDue { policies[model].resize(SampleMemory()) }
+    }
+
+    private mutating func drop(_ handle: UInt32) {
+        for model in 0..<3 { policies[model].removed(handle, entries(model)) }
+        forget(handle)
+    }
+
+    // MARK: Keys
+
+    private func find(_ hash: UInt32) -> UInt32 {
+        var place = Int(chains[Int(hash) & chainMask])
+        while place != 0, keys[place].hash != hash { place = Int(keys[place].next) }
+        return UInt32(place)
+    }
+
+    private mutating func take(_ hash: UInt32) -> UInt32? {
+        let place: Int
+        if free != 0 {
+            place = free
+            free = Int(keys[free].next)
+        } else {
+            guard used < countMax else { return nil }
+            used += 1
+            place = used
+        }
+        count += 1
+        let chain = Int(hash) & chainMask
+        (keys + place).initialize(to: SampledKey(hash: hash, next: chains[chain]))
+        chains[chain] = UInt16(place)
+        return UInt32(place)
+    }
+
+    /// No model holds the key any more.
+    private mutating func forget(_ handle: UInt32) {
+        let place = Int(handle), chain = Int(keys[place].hash) & chainMask, next = keys[place].next
+        if chains[chain] == UInt16(place) {
+            chains[chain] = next
+        } else {
+            var other = Int(chains[chain])
+            while other != 0, keys[other].next != UInt16(place) { other = Int(keys[other].next) }
+            keys[other].next = next
+        }
+        keys[place].next = UInt16(free)
+        free = place
+        count -= 1
+    }
+}
+
+struct SampledKey {
+    var hash: UInt32
+    var cost: UInt32 = 0, expiry: UInt32 = 0
+    /// In the chain, or among the free ones.
+    var next: UInt16
+    var expires = false
+}
+
+/// A key's place in the lists of one model.
+struct SampledLink {
+    var newer: UInt16 = 0, older: UInt16 = 0
+    var state: UInt8 = 0
+}
+
+/// What one model holds. Position 0 is no entry.
+struct SampledEntries: PolicyEntries {
+    let keys: UnsafeMutablePointer<SampledKey>
+    let links: UnsafeMutablePointer<SampledLink>
+
+    func hash(_ handle: UInt32) -> UInt32 { keys[Int(handle)].hash }
+    func cost(_ handle: UInt32) -> Int { Int(keys[Int(handle)].cost) }
+    func newer(_ handle: UInt32) -> UInt32 { UInt32(links[Int(handle)].newer) }
+    func older(_ handle: UInt32) -> UInt32 { UInt32(links[Int(handle)].older) }
+    func setNewer(_ handle: UInt32, _ other: UInt32) { links[Int(handle)].newer = UInt16(truncatingIfNeeded: other) }
+    func setOlder(_ handle: UInt32, _ other: UInt32) { links[Int(handle)].older = UInt16(truncatingIfNeeded: other) }
+    func state(_ handle: UInt32) -> UInt8 { links[Int(handle)].state }
+    func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
+        links[Int(handle)].state = links[Int(handle)].state & ~mask | bits & mask
+    }
+    func era(_ handle: UInt32) -> UInt8 { 0 }
+    func setEra(_ handle: UInt32, _ era: UInt8) {}
+}
+
+private struct SampleMemory: PolicyMemory {
+    func allocate(bytes: Int) -> UnsafeMutableRawPointer? { .allocate(byteCount: bytes, alignment: LineTable.lineBytes) }
+    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) { memory.deallocate() }
+}

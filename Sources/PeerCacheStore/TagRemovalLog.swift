@@ -1,0 +1,243 @@
+internal import PeerCacheCore
+internal import Synchronization
+
+/// States that the values of a cache are removed if they have this tag and their stamp's clock is at or below `clock`.
+package struct TagRemovalRecord: Hashable, Sendable {
+    package var tag: HashedTag
+    package var clock: UInt64
+
+    package init(tag: HashedTag, clock: UInt64) { (self.tag, self.clock) = (tag, clock) }
+}
+
+/// The recent tag removals of all caches of a store, with one exact record for each cache and tag.
+///
+/// Removing a tag only adds a record here. The store, the near cache and shared loads compare a value's tags with the log before they return
+/// the value. The log is bounded because it has two generations. When the current one is full it becomes the previous one, and the store
+/// sweeps its entries. After that sweep no stored value depends on the previous generation, so the next rotation discards it.
+///
+/// Only ``ByteStore`` changes the log (`ByteStore+Tags.swift`). Any thread may read it. Its lock is always the last one taken.
+package final class TagRemovalLog: Sendable {
+    /// Identifies a state of the log. It changes with every removal.
+    package struct Version: Hashable, Sendable {
+        /// The number of rotations is in the upper half, and the number of changes in the lower half.
+        package let rawValue: UInt64
+
+        package init(rawValue: UInt64) { self.rawValue = rawValue }
+
+        fileprivate var rotations: UInt32 { UInt32(truncatingIfNeeded: rawValue >> 32) }
+    }
+
+    private struct CacheClocks {
+        /// The highest clock of any record.
+        var latest: UInt64 = 0
+        /// The highest clock of a record that has been discarded.
+        var discarded: UInt64 = 0
+        /// The clock up to which all tagged values have been dropped from the store.
+        var dropped: UInt64 = 0
+    }
+
+    private struct State {
+        var current = TagRemovalTable(), previous = TagRemovalTable()
+        var caches: [CacheIndex: CacheClocks] = [:]
+        var rotations: UInt32 = 0, changes: UInt32 = 0
+    }
+
+    private let state = Lock(State())
+    private let published = Atomic<UInt64>(0)
+    /// The removals that peers of commit a5176cb have reported.
+    let legacy = LegacyTagClocks()
+    /// Serializes everything that adds records or sweeps. It is taken before the lock of a shard.
+    let maintenance = Lock(Maintenance())
+
+    struct Maintenance {
+        /// The key hash at which the sweep continues, or nil if the previous generation has been swept.
+        var sweepCursor: UInt64?
+    }
+
+    // MARK: Queries
+
+    /// Reading the version takes no lock.
+    package var version: Version { Version(rawValue: published.load(ordering: .acquiring)) }
+
+    /// Whether the log has a removal of one of the tags that applies to a value with this clock.
+    package func isRemoved(_ tags: ValueTags, in cache: CacheIndex, clock: UInt64) -> Bool {
+        tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock) }
+    }
+
+    /// Whether the result of a load that began at `clock` may be stale.
+    ///
+    /// A sweep cannot see a running load. So if records that are newer than the load have been discarded, its tags count as removed.
+    package func mayBeRemoved(_ tags: ValueTags, in cache: CacheIndex, loadedAt clock: UInt64) -> Bool {
+        tags.bytes.withUnsafeBytes { isRemoved($0, in: cache, clock: clock, assumeDiscardedMatch: true) }
+    }
+
+    func isRemoved(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64, assumeDiscardedMatch: Bool = false) -> Bool {
+        guard !tags.isEmpty, version.rawValue != 0 else { return false }
+        if legacy.isUsed, ValueTags.contains(tags, where: { legacy.isRemoved($0.legacyHash, clock: clock) }) { return true }
+        return state.withLock { state in
+            guard let clocks = state.caches[cache], clock <= clocks.latest else { return false }
+            if assumeDiscardedMatch, clock <= clocks.discarded { return true }
+            return ValueTags.contains(tags) { tag in
+                tag == .wildcard || state.current.removes(tag, in: cache, clock: clock)
+                    || state.previous.removes(tag, in: cache, clock: clock)
+            }
+        }
+    }
+
+    /// Whether a removal of one of the tags is in the previous generation, whose sweep may already have passed the value's key.
+    func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
+        version.rotations > 0
+            && state.withLock { state in ValueTags.contains(tags) { state.previous.removes($0, in: cache, clock: clock) } }
+    }
+
+    /// Whether the log still has every record that was added after it had this version.
+    package func isComplete(since earlier: Version) -> Bool { version.rotations &- earlier.rotations < 2 }
+
+    /// The clock of the latest removal in a cache, or 0 if there was none.
+    package func latestClock(in cache: CacheIndex) -> UInt64 {
+        version.rawValue == 0 ? 0 : state.withLock { $0.caches[cache]?.latest ?? 0 }
+    }
+
+    /// The highest clock of a removal in a cache whose record has been discarded, or 0 if there is none.
+    package func discardedClock(in cache: CacheIndex) -> UInt64 { state.withLock { $0.caches[cache]?.discarded ?? 0 } }
+
+    /// The records with a clock of at least `since`, by cache.
+    package func records(since: UInt64) -> [CacheIndex: [TagRemovalRecord]] {
+        var records: [CacheIndex: [TagRemovalRecord]] = [:]
+        for table in state.withLock({ [$0.previous, $0.current] }) {
+            table.forEach { cache, record in if record.clock >= since { records[cache, default: []].append(record) } }
+        }
+        return records
+    }
+
+    /// The bytes that the log takes from the store's budget.
+    package var charge: Int {
+        let slotCounts = state.withLock { [$0.current.slotCount, $0.previous.slotCount] }
+        return slotCounts.reduce(legacy.isUsed ? LegacyTagClocks.charge : 0) { $0 + TagRemovalTable.charge(slotCount: $1) }
+    }
+
+    // MARK: Changes, under the maintenance lock
+
+    /// The number of slots in the current generation.
+    var slotCount: Int { state.withLock { $0.current.slotCount } }
+
+    /// Adds a record. Returns false if the current generation is full.
+    func insert(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
+        state.withLock { state in
+            if state.previous.contains(record, in: cache) || state.current.contains(record, in: cache) { return true }
+            guard state.current.insert(record, in: cache) else { return false }
+            state.caches[cache, default: CacheClocks()].latest = max(state.caches[cache]?.latest ?? 0, record.clock)
+            publish(&state)
+            return true
+        }
+    }
+
+    /// Moves the current generation into a larger table.
+    func grow(toSlots slotCount: Int) {
+        var larger = TagRemovalTable(slotCount: slotCount)
+        state.withLock(\.current).forEach { cache, record in _ = larger.insert(record, in: cache) }
+        state.withLock { $0.current = larger }
+    }
+
+    /// Discards the previous generation, which must have been swept, and starts a new one of its size.
+    func rotate() {
+        var discarded: [CacheIndex: UInt64] = [:]
+        let previous = state.withLock(\.previous), next = TagRemovalTable(slotCount: previous.slotCount)
+        previous.forEach { cache, record in discarded[cache] = max(discarded[cache] ?? 0, record.clock) }
+        state.withLock { state in
+            for (cache, clock) in discarded {
+                state.caches[cache, default: CacheClocks()].discarded = max(state.caches[cache]?.discarded ?? 0, clock)
+            }
+            (state.previous, state.current) = (state.current, next)
+            state.rotations &+= 1
+            publish(&state)
+        }
+    }
+
+    /// Whether all tagged values of a cache have already been dropped up to this clock.
+    func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool { state.withLock { $0.caches[cache]?.dropped ?? 0 } >= clock }
+
+    func noteDroppedAll(in cache: CacheIndex, through clock: UInt64) {
+        state.withLock { $0.caches[cache, default: CacheClocks()].dropped = max($0.caches[cache]?.dropped ?? 0, clock) }
+    }
+
+    func legacyClocksChanged() { state.withLock { publish(&$0) } }
+
+    /// Forgets all removals, because the peer's clock has moved backwards and they would apply to new writes. The memory stays reserved.
+    func forget() {
+        maintenance.withLock { _ in
+            legacy.forget()
+            state.withLock { state in
+                state.current = TagRemovalTable(slotCount: state.current.slotCount)
+                state.previous = TagRemovalTable(slotCount: state.previous.slotCount)
+                state.caches = [:]
+                state.rotations &+= 2
+                publish(&state)
+            }
+        }
+    }
+
+    private func publish(_ state: inout State) {
+        // The count skips zero, because version zero stands for a log that was never used.
+        state.changes = max(1, state.changes &+ 1)
+        published.store(UInt64(state.rotations) << 32 | UInt64(state.changes), ordering: .releasing)
+    }
+}
+
+/// One generation of a ``TagRemovalLog``: a hash table with linear probing and a fixed size, so that its memory can be accounted for exactly.
+///
+/// The table is indexed by the legacy half of a tag's hash, because a legacy tag must find every tag that has the same half.
+struct TagRemovalTable: Sendable {
+    private struct Slot {
+        var tag = HashedTag(rawValue: 0)
+        /// Zero marks an empty slot.
+        var clock: UInt64 = 0
+        var cache = CacheIndex(0)
+    }
+
+    static let slotBytes = MemoryLayout<Slot>.stride
+
+    private var slots: [Slot]
+    private var count = 0
+
+    /// - Parameter slotCount: Zero or a power of two. At most half of the slots are used, so every probe ends at an empty slot.
+    init(slotCount: Int = 0) { slots = Array(repeating: Slot(), count: slotCount) }
+
+    var slotCount: Int { slots.count }
+
+    /// The bytes that a table of this size takes from the store's budget.
+    static func charge(slotCount: Int) -> Int { slotCount == 0 ? 0 : AllocatorClass.charge(32 + slotCount * slotBytes) }
+
+    func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {
+        count > 0 && slots[probe(tag) { $0.cache == cache && $0.clock >= clock && $0.tag.matches(tag) }].clock != 0
+    }
+
+    /// Whether the table has this record, or a later one for the same tag.
+    func contains(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
+        count > 0 && slots[probe(record.tag) { $0.cache == cache && $0.tag == record.tag }].clock >= record.clock
+    }
+
+    /// Adds a record, or raises the clock of an existing one. Returns false if the table is full.
+    mutating func insert(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
+        guard !slots.isEmpty else { return false }
+        let index = probe(record.tag) { $0.cache == cache && $0.tag == record.tag }
+        if slots[index].clock == 0 {
+            guard count < slots.count / 2 else { return false }
+            count += 1
+        }
+        slots[index] = Slot(tag: record.tag, clock: max(slots[index].clock, record.clock), cache: cache)
+        return true
+    }
+
+    func forEach(_ body: (CacheIndex, TagRemovalRecord) -> Void) {
+        for slot in slots where slot.clock != 0 { body(slot.cache, TagRemovalRecord(tag: slot.tag, clock: slot.clock)) }
+    }
+
+    /// Returns the index of the first matching slot in the tag's probe sequence, or of the empty slot that ends the sequence.
+    private func probe(_ tag: HashedTag, matching isMatch: (Slot) -> Bool) -> Int {
+        let mask = slots.count - 1
+        var index = Int(truncatingIfNeeded: (UInt64(tag.legacyHash) &* 0x9E37_79B9_7F4A_7C15) >> 32) & mask
+        while slots[index].clock != 0, !isMatch(slots[index]) { index = (index + 1) & mask }
+        return index
+    }
+}

@@ -1,0 +1,116 @@
+/// A tag as peers store and send it: 64 bits of its name's hash under the cache's secret.
+package struct HashedTag: Hashable, Comparable, Sendable {
+    package let rawValue: UInt64
+
+    package init(rawValue: UInt64) { self.rawValue = rawValue }
+
+    /// Creates a tag that came from a peer of commit a5176cb. Such peers know only the lower half of the hash.
+    package init(legacyHash: UInt32) { rawValue = UInt64(legacyHash) }
+
+    /// Stands for tags that are too many to list. Every removal in the cache applies to it.
+    package static let wildcard = HashedTag(rawValue: .max)
+
+    package var legacyHash: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
+    package var isLegacy: Bool { rawValue >> 32 == 0 }
+
+    /// Whether two tags have the same name. Only the lower halves are compared if one of them is a legacy tag.
+    package func matches(_ other: HashedTag) -> Bool { self == other || (isLegacy || other.isLegacy) && legacyHash == other.legacyHash }
+
+    package static func < (left: HashedTag, right: HashedTag) -> Bool { left.rawValue < right.rawValue }
+}
+
+/// The tags of a value in the form in which they are stored and sent: eight bytes each, little-endian, in ascending order.
+///
+/// An entry has only four bits for the length of this list. The last tag is therefore repeated until the list has one of the lengths
+/// 0, 1, 2, 3, 4, 6, 8, 12, … 192.
+package struct ValueTags: Hashable, Sendable {
+    /// The maximum number of tags of one value.
+    package static let countMax = 192
+    package static let tagBytes = 8
+    package static let empty = ValueTags()
+    /// Marks a loaded value that has more than ``countMax`` tags. Such a value is never stored.
+    package static let tooMany = ValueTags(CollectionOfOne(.wildcard))
+
+    package let bytes: [UInt8]
+
+    private init() { bytes = [] }
+
+    /// Creates the list of the distinct tags, or ``tooMany`` if there are more than ``countMax``.
+    package init(_ tags: some Sequence<HashedTag>) {
+        var sorted = Set(tags).sorted()
+        if sorted.count > Self.countMax { sorted = [.wildcard] }
+        if let last = sorted.last {
+            sorted += repeatElement(last, count: Self.length(ofCode: Self.code(forLength: sorted.count)) - sorted.count)
+        }
+        bytes = sorted.map(\.rawValue.littleEndian).withUnsafeBytes { Array($0) }
+    }
+
+    /// Creates a list of legacy tags.
+    package init(hashes: some Sequence<UInt32>) { self.init(hashes.map(HashedTag.init(legacyHash:))) }
+
+    /// Copies a list from the store or from another peer. Returns nil if it is malformed.
+    package init?(_ bytes: UnsafeRawBufferPointer) {
+        guard Self.isValid(bytes) else { return nil }
+        self.bytes = bytes.isEmpty ? [] : Array(bytes)
+    }
+
+    package var isEmpty: Bool { bytes.isEmpty }
+
+    /// The distinct tags.
+    package var tags: [HashedTag] {
+        var tags: [HashedTag] = []
+        _ = bytes.withUnsafeBytes { bytes in
+            Self.contains(bytes) { tag in
+                if tag != tags.last { tags.append(tag) }
+                return false
+            }
+        }
+        return tags
+    }
+
+    package var count: Int { tags.count }
+
+    package static func isValid(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        bytes.isEmpty || bytes.count == length(ofCode: code(forLength: bytes.count / tagBytes)) * tagBytes
+    }
+
+    /// Whether a list has a tag that satisfies the predicate.
+    static func contains(_ bytes: UnsafeRawBufferPointer, where predicate: (HashedTag) -> Bool) -> Bool {
+        var offset = 0
+        while offset + tagBytes <= bytes.count {
+            if predicate(HashedTag(rawValue: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)))) {
+                return true
+            }
+            offset += tagBytes
+        }
+        return false
+    }
+
+    // MARK: Length codes
+
+    /// The length of a list, including its padding, for a four-bit code.
+    @inline(__always)
+    static func length(ofCode code: UInt32) -> Int { code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1)) }
+
+    /// The code of the shortest list that holds this many tags, or of the longest list if none does.
+    @inline(__always)
+    static func code(forLength length: Int) -> UInt32 {
+        var code: UInt32 = 0
+        while code < 15, Self.length(ofCode: code) < length { code &+= 1 }
+        return code
+    }
+}
+
+extension EntryInfo {
+    /// The length of the tags, which are stored before the value.
+    package var tagBytes: Int { Int(tagCount) * ValueTags.tagBytes }
+
+    /// Splits an entry's content into its tags and its value.
+    package func split(_ content: UnsafeRawBufferPointer) -> (tags: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        let end = min(tagBytes, content.count)
+        return (UnsafeRawBufferPointer(rebasing: content[..<end]), UnsafeRawBufferPointer(rebasing: content[end...]))
+    }
+
+    /// The range of the value within the entry's content, with or without the tags before it.
+    func range(withTags: Bool) -> Range<Int> { (withTags ? 0 : tagBytes)..<tagBytes + valueBytes }
+}

@@ -1,0 +1,27 @@
+import Testing
+
+@testable import PeerCacheCore
+@testable import PeerCacheProtocol
+
+@Suite struct EverywhereRetryTests {
+    /// Counts the comparisons that a leader with a value starts within 15 seconds, if the only other instance never answers.
+    private func comparisons(isReloading: Bool) -> Int {
+        let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
+        var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000), count = 0
+        machine.follow(digest: 1) { .init(me: me, others: [other], electable: [me], digest: 1) }
+        _ = machine.take(Stamp(clock: 1, origin: 1))
+        if isReloading { _ = machine.reload() }
+        for step in 0..<150 {
+            let now = Instant.zero + .milliseconds(100 * step)
+            for case .compare in machine.step(now: now) {
+                count += 1
+                machine.answered(by: other, .none, now: now)
+            }
+        }
+        return count
+    }
+
+    @Test func unreachableInstanceIsRetriedWithBackoff() { #expect(comparisons(isReloading: false) <= 8) }
+
+    @Test func reloadRetriesAnUnreachableInstanceTwiceASecond() { #expect(comparisons(isReloading: true) >= 30) }
+}

@@ -1,0 +1,156 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+@Suite struct LoadCoalescerTests {
+    var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2, waitersMax: 2)
+    var effects: [LoadCoalescer.Effect] = []
+    let key = LoadKey(cache: 1, bytes: [7])
+
+    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+
+    private mutating func miss(_ waiter: WaiterID, lease: UInt64, guard held: UInt64 = 0, key: LoadKey? = nil) {
+        coalescer.handle(
+            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), guard: stamp(held)), now: .zero, into: &effects)
+    }
+
+    @Test mutating func secondMissJoinsTheRunningLoad() {
+        miss(1, lease: 7)
+        miss(2, lease: 8)
+        coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
+        #expect(effects == [.startLoader(key, lease: stamp(7)), .resume([1, 2], lease: stamp(7))])
+        #expect(coalescer.count == 0)
+    }
+
+    /// A removal completed after the load began: its value may be what was removed.
+    @Test mutating func missAfterAChangeStartsItsOwnLoad() {
+        miss(1, lease: 7)
+        miss(2, lease: 10, guard: 9)
+        coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
+        coalescer.handle(.finished(lease: stamp(10)), now: .zero, into: &effects)
+        #expect(
+            effects == [
+                .startLoader(key, lease: stamp(7)), .startLoader(key, lease: stamp(10)), .resume([1], lease: stamp(7)),
+                .resume([2], lease: stamp(10)),
+            ])
+    }
+
+    @Test mutating func cancellingOneWaiterLeavesTheOthers() {
+        miss(1, lease: 7)
+        miss(2, lease: 8)
+        coalescer.handle(.abandoned(waiter: 1), now: .zero, into: &effects)
+        coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
+        #expect(effects == [.startLoader(key, lease: stamp(7)), .resume([2], lease: stamp(7))])
+    }
+
+    @Test mutating func waitersAreResumedInTheirOrder() {
+        var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 1)
+        for waiter in 1...1000 {
+            coalescer.handle(
+                .miss(key, waiter: WaiterID(waiter), lease: stamp(7), guard: .zero), now: .zero, into: &effects)
+        }
+        for waiter in 1...1000 where waiter % 3 != 0 {
+            coalescer.handle(.abandoned(waiter: WaiterID(waiter)), now: .zero, into: &effects)
+        }
+        coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
+        let left = (1...1000).filter { $0 % 3 == 0 }.map(WaiterID.init)
+        #expect(effects == [.startLoader(key, lease: stamp(7)), .resume(left, lease: stamp(7))])
+    }
+
+    @Test mutating func lastWaiterGoneCancelsTheLoad() {
+        miss(1, lease: 7)
+        coalescer.handle(.abandoned(waiter: 1), now: .zero, into: &effects)
+        coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
+        miss(2, lease: 9)
+        #expect(effects == [.startLoader(key, lease: stamp(7)), .cancelLoader(lease: stamp(7)), .startLoader(key, lease: stamp(9))])
+    }
+
+    @Test mutating func deadlineFreesTheKey() {
+        miss(1, lease: 7)
+        coalescer.handle(.tick, now: .zero + .seconds(4), into: &effects)
+        coalescer.handle(.tick, now: .zero + .seconds(5), into: &effects)
+        coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
+        #expect(effects == [.startLoader(key, lease: stamp(7)), .timeOut([1], key, lease: stamp(7))])
+        #expect(coalescer.count == 0)
+    }
+
+    @Test mutating func bothBoundsRefuse() {
+        let other = LoadKey(cache: 2, bytes: [7])
+        miss(1, lease: 7)
+        miss(2, lease: 8)
+        miss(3, lease: 9)  // third waiter
+        miss(4, lease: 10, key: other)
+        miss(5, lease: 11, key: LoadKey(cache: 3, bytes: [7]))  // third load
+        #expect(
+            effects == [
+                .startLoader(key, lease: stamp(7)), .refuse(3), .startLoader(other, lease: stamp(10)), .refuse(5),
+            ])
+    }
+
+    // MARK: Callers that load
+
+    private mutating func handle(_ input: LoadCoalescer.Input, at time: Duration = .zero) -> [LoadCoalescer.Effect] {
+        var effects: [LoadCoalescer.Effect] = []
+        coalescer.handle(input, now: .zero + time, into: &effects)
+        return effects
+    }
+
+    private func caller(_ waiter: WaiterID, lease: UInt64) -> LoadCoalescer.Input {
+        .miss(key, waiter: waiter, lease: stamp(lease), guard: .zero, canLoad: true)
+    }
+
+    /// One at a time, in their order; who has gone is passed over.
+    @Test mutating func callersGetTheLeaseOneAfterAnother() {
+        coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
+        let lease = stamp(7)
+        for waiter in 1...4 { _ = handle(caller(WaiterID(waiter), lease: 7)) }
+        miss(5, lease: 8)
+        #expect(coalescer.canLend(lease))
+        #expect(handle(.wanted(lease: lease, hasLoader: false)) == [.lend(1, lease: lease)])
+        #expect(handle(.abandoned(waiter: 2)) == [])
+        #expect(handle(.abandoned(waiter: 1)) == [.lend(3, lease: lease)])
+        #expect(coalescer.lease(of: 3) == lease && coalescer.lease(of: 4) == nil)
+        #expect(handle(.delivered(by: 3, waiter: 6)) == [])
+        #expect(coalescer.lease(of: 3) == nil)
+        #expect(handle(.finished(lease: lease)) == [.resume([4, 5, 6], lease: lease)])
+        #expect(coalescer.count == 0)
+    }
+
+    /// When all that can load have gone, a loader does, if there is one. If not, whoever comes next begins anew.
+    @Test(arguments: [true, false]) mutating func whenAllCallersHaveGoneTheLoaderIsNext(hasLoader: Bool) {
+        let lease = stamp(7)
+        _ = handle(caller(1, lease: 7))
+        miss(2, lease: 8)
+        #expect(handle(.wanted(lease: lease, hasLoader: hasLoader)) == [.lend(1, lease: lease)])
+        #expect(handle(.abandoned(waiter: 1)) == [.nobodyLoads(lease: lease)])
+        #expect(handle(caller(3, lease: 9)) == (hasLoader ? [] : [.startLoader(key, lease: stamp(9))]))
+        #expect(handle(.finished(lease: lease)) == [.resume(hasLoader ? [2, 3] : [2], lease: lease)])
+    }
+
+    /// Nobody is left for whom to load.
+    @Test mutating func theLastCallerThatGoesEndsTheLoad() {
+        let lease = stamp(7)
+        _ = handle(caller(1, lease: 7))
+        #expect(handle(.wanted(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
+        #expect(handle(.abandoned(waiter: 1)) == [.cancelLoader(lease: lease)])
+        #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
+    }
+
+    /// After half of the time that a load has; once.
+    @Test(arguments: [true, false]) mutating func besideASlowCallerASecondOneLoads(isThere: Bool) {
+        coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
+        let lease = stamp(7), late = Duration.milliseconds(2_500)
+        _ = handle(caller(1, lease: 7))
+        #expect(handle(.wanted(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
+        if isThere { #expect(handle(caller(2, lease: 8)) == []) }
+        #expect(handle(.tick, at: .milliseconds(2_499)) == [])
+        #expect(handle(.tick, at: late) == (isThere ? [.lend(2, lease: lease)] : []))
+        #expect(handle(caller(3, lease: 9), at: late) == (isThere ? [] : [.lend(3, lease: lease)]))
+        #expect(handle(caller(4, lease: 10), at: .seconds(4)) == [])
+        #expect(handle(.tick, at: .seconds(4)) == [])
+        // The first one that has loaded counts.
+        #expect(handle(.delivered(by: isThere ? 2 : 3, waiter: nil), at: .seconds(4)) == [])
+        #expect(coalescer.lease(of: 1) == nil)
+        #expect(handle(.finished(lease: lease), at: .seconds(4)) == [.resume(isThere ? [3, 4] : [4], lease: lease)])
+    }
+}

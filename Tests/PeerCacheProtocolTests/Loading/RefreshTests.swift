@@ -1,0 +1,146 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+/// Loads of keys for which something is held already.
+@Suite struct RefreshTests {
+    var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
+    var effects: [LoadCoalescer.Effect] = []
+    var now = Instant.zero
+    let key = LoadKey(cache: 1, bytes: [7], hash: 7)
+
+    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+
+    private mutating func handle(_ input: LoadCoalescer.Input) { coalescer.handle(input, now: now, into: &effects) }
+
+    private mutating func refresh(lease: UInt64, key: LoadKey? = nil) {
+        handle(.refresh(key ?? self.key, lease: stamp(lease), guard: stamp(1)))
+    }
+
+    private func progress(guard held: UInt64 = 1) -> LoadCoalescer.Progress { coalescer.progress(of: key, guard: stamp(held), now: now) }
+
+    @Test mutating func oneLoadRunsForAllWhoWantIt() {
+        refresh(lease: 7)
+        refresh(lease: 8)
+        handle(.miss(key, waiter: 1, lease: stamp(9), guard: stamp(1)))
+        #expect(effects == [.startLoader(key, lease: stamp(7))])
+        handle(.finished(lease: stamp(7)))
+        #expect(effects.last == .resume([1], lease: stamp(7)))
+        #expect(progress() == .none)
+    }
+
+    /// All readers have taken the expired value.
+    @Test mutating func itGoesOnWhenNobodyWaitsAnyMore() {
+        handle(.miss(key, waiter: 1, lease: stamp(7), guard: stamp(1)))
+        refresh(lease: 8)
+        handle(.abandoned(waiter: 1))
+        #expect(effects == [.startLoader(key, lease: stamp(7))] && coalescer.count == 1)
+        handle(.finished(lease: stamp(7)))
+        #expect(effects.last == .resume([], lease: stamp(7)))
+    }
+
+    @Test mutating func aLoadThatHangsFreesItsKey() {
+        refresh(lease: 7)
+        now = .zero + .seconds(4)
+        handle(.tick)
+        #expect(progress() == .running(.seconds(4)))
+        now = .zero + .seconds(5)
+        handle(.tick)
+        #expect(effects.last == .timeOut([], key, lease: stamp(7)))
+        #expect(progress() == .paused)
+        now = .zero + .seconds(6)
+        refresh(lease: 8)
+        #expect(effects.last == .startLoader(key, lease: stamp(8)))
+    }
+
+    @Test mutating func afterAFailureTheKeyIsLeftAloneForLongerEachTime() {
+        var lease: UInt64 = 7
+        for seconds in [1, 2, 4, 8, 16, 30, 30] {
+            refresh(lease: lease)
+            #expect(effects.last == .startLoader(key, lease: stamp(lease)), "\(seconds) s")
+            handle(.finished(lease: stamp(lease), hasFailed: true))
+            lease += 1
+            now = now + .seconds(seconds) + .nanoseconds(-1)
+            let before = effects.count
+            refresh(lease: lease)
+            #expect(effects.count == before && progress() == .paused, "\(seconds) s")
+            now = now + .nanoseconds(1)
+            handle(.tick)
+        }
+        refresh(lease: 100)
+        handle(.finished(lease: stamp(100)))
+        refresh(lease: 101)
+        handle(.finished(lease: stamp(101), hasFailed: true))
+        now = now + .seconds(1)
+        #expect(progress() == .none, "a success begins anew")
+    }
+
+    /// Nothing is held: there is nothing to answer with instead.
+    @Test mutating func aMissIsLoadedDuringThePause() {
+        refresh(lease: 7)
+        handle(.finished(lease: stamp(7), hasFailed: true))
+        handle(.miss(key, waiter: 1, lease: stamp(8), guard: stamp(1)))
+        #expect(effects.last == .startLoader(key, lease: stamp(8)))
+        handle(.finished(lease: stamp(8), hasFailed: true))
+        now = now + .seconds(1)
+        #expect(progress() == .none, "it does not make the pause longer")
+    }
+
+    /// A key that changed is loaded anew: the load that runs brings what was removed.
+    @Test mutating func aLoadFromBeforeAChangeDoesNotCount() {
+        refresh(lease: 7)
+        #expect(progress(guard: 9) == .none)
+        handle(.refresh(key, lease: stamp(10), guard: stamp(9)))
+        #expect(effects == [.startLoader(key, lease: stamp(7)), .startLoader(key, lease: stamp(10))])
+    }
+
+    @Test mutating func tooManyLoadsAreNotExceeded() {
+        for bytes in 1...3 { refresh(lease: UInt64(bytes), key: LoadKey(cache: 2, bytes: [UInt8(bytes)])) }
+        #expect(coalescer.count == 2 && effects.count == 2)
+    }
+
+    @Test func pausesAreForgottenAndBounded() {
+        var pauses = LoadPauses(), now = Instant.zero + .seconds(100)
+        pauses.tick(at: now)
+        for key in 0..<UInt64(LoadPauses.countMax) + 1 { pauses.failed(key, at: now) }
+        #expect(pauses.isPaused(0, at: now) && !pauses.isPaused(UInt64(LoadPauses.countMax), at: now))
+        for _ in 0..<2 {
+            now = now + .seconds(60)
+            pauses.tick(at: now)
+        }
+        pauses.failed(0, at: now)
+        #expect(!pauses.isPaused(0, at: now + .seconds(1)), "the failure of two minutes ago does not count")
+    }
+
+    // MARK: What readers do
+
+    @Test func aReaderWaitsForTheLoaderAsLongAsItIsWorthIt() {
+        let second = Duration.seconds(1)
+        #expect(ExpiredRead(.running(second), softTimeout: nil) == .wait(nil))
+        #expect(ExpiredRead(.running(.zero), softTimeout: second) == .wait(second))
+        #expect(ExpiredRead(.running(second / 4), softTimeout: second) == .wait(second * 3 / 4))
+        #expect(ExpiredRead(.running(second), softTimeout: second) == .answer, "others have waited for it")
+        #expect(ExpiredRead(.running(.zero), softTimeout: .zero) == .answer)
+        #expect(ExpiredRead(.paused, softTimeout: nil) == .answer)
+        #expect(ExpiredRead(.none, softTimeout: nil) == .wait(nil))
+        #expect(ExpiredRead(.none, softTimeout: .zero) == .answer, "the load begins behind it")
+    }
+
+    /// What was loaded in one second is loaded again within a tenth of its life, which is half of what is left of it.
+    @Test func refreshesAreSpread() {
+        let point = RefreshPoint(0.8), life: UInt64 = 100_000, start: UInt64 = 1_700_000_000_000
+        var due = [Int](repeating: 0, count: 101)
+        for key in 0..<10_000 as Range<UInt64> {
+            let stamp = Stamp(clock: (start + key / 10) << 16 | key % 10, origin: 1), hash = key &* 0x9E37_79B9_7F4A_7C15
+            let first = (0...100).first { percent in
+                let age = UInt64(percent) * life / 100
+                return point.isReached(
+                    hash: hash, stamp: stamp, leftMilliseconds: life - age, nowMilliseconds: stamp.milliseconds + age)
+            }
+            due[first ?? 0] += 1
+        }
+        #expect(due[0..<80].allSatisfy { $0 == 0 } && due[91...].allSatisfy { $0 == 0 })
+        #expect(due[81...90].allSatisfy { 800...1_200 ~= $0 }, "\(due[80...90])")
+        #expect(!point.isReached(hash: 1, stamp: .zero, leftMilliseconds: nil, nowMilliseconds: start), "it does not end")
+    }
+}

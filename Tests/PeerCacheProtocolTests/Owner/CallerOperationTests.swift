@@ -1,0 +1,181 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+@Suite struct CallerOperationTests {
+    private static let (one, two) = (PeerID(high: 0, low: 1), PeerID(high: 0, low: 2))
+    private static let second: Int64 = 1_000_000_000
+
+    /// An operation and its clock. What it waits for comes or not, as the test says.
+    private final class Bench {
+        var operation: CallerOperation
+        var owner: PeerID? = CallerOperationTests.one
+        var now: Int64 = 5
+
+        init(_ kind: CallerOperation.Kind) { operation = CallerOperation(kind, timeout: 2 * CallerOperationTests.second, now: 5) }
+
+        func next(_ event: CallerOperation.Event, after nanoseconds: Int64 = 0) -> CallerOperation.Step {
+            now += nanoseconds
+            return operation.next(after: event, owner: owner, now: now)
+        }
+    }
+
+    private func nanoseconds(_ step: CallerOperation.Step) -> Int64? { if case .wait(_, let time) = step { time } else { nil } }
+
+    @Test func aWriteWaitsForTheSuccessorAndIsSentAgain() {
+        let bench = Bench(.write)
+        #expect(bench.next(.begins) == .ask(Self.one))
+        #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        bench.owner = Self.two
+        #expect(bench.next(.waited(hasCome: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.refused(isAgreed: true)) == .wait(for: nil, nanoseconds: 50_000_000))
+        #expect(bench.next(.waited(hasCome: false), after: 50_000_000) == .ask(Self.two))
+        #expect(bench.operation.isAmbiguous)
+        // All waits have one budget.
+        #expect(bench.next(.unanswered(.unreachable)) == .wait(for: Self.two, nanoseconds: 950_000_000))
+        #expect(bench.next(.waited(hasCome: false), after: 950_000_000) == .fail)
+    }
+
+    /// Slow refusals and placement changes once renewed the budget, so that a call could take 45 s.
+    @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, isPatient: true), .write, .change], [false, true])
+    func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
+        let bench = Bench(kind)
+        var step = bench.next(.begins), lastAskedAt = bench.now
+        while step != .load, step != .fail, bench.now < 60 * Self.second {
+            if let time = nanoseconds(step) {
+                step = bench.next(.waited(hasCome: placementChanges), after: time)
+            } else {
+                lastAskedAt = bench.now
+                step = bench.next(.refused(isAgreed: true), after: 400_000_000)
+            }
+        }
+        #expect(lastAskedAt < bench.operation.deadline && bench.now >= bench.operation.deadline)
+        #expect(bench.operation.deadline == 5 + 2 * Self.second)
+    }
+
+    @Test func peerThatIsNotAuthoritativeLoadsOrFailsAtOnce() {
+        #expect(Bench(.read(loads: true)).next(.notAuthoritative) == .load)
+        #expect(Bench(.change).next(.notAuthoritative) == .fail)
+    }
+
+    @Test func aPatientReadHasOneBudgetForSuccessorAndRefusals() {
+        let bench = Bench(.read(loads: false, isPatient: true))
+        _ = bench.next(.begins)
+        _ = bench.next(.unanswered(.closed))
+        #expect(bench.next(.waited(hasCome: false)) == .askCopies(of: Self.one))
+        #expect(bench.next(.heldNowhere(isReached: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
+        bench.owner = Self.two
+        #expect(bench.next(.waited(hasCome: true), after: Self.second) == .ask(Self.two))
+        #expect(bench.next(.refused(isAgreed: true), after: Self.second) == .load)
+    }
+
+    @Test func whatWasNotSentIsNotAmbiguous() {
+        let bench = Bench(.write)
+        _ = bench.next(.begins)
+        _ = bench.next(.unanswered(.unreachable))
+        #expect(bench.next(.waited(hasCome: false), after: 2 * Self.second) == .fail)
+        #expect(!bench.operation.isAmbiguous)
+    }
+
+    @Test func unresponsiveOwnerSpendsTheDeadline() {
+        let early = Bench(.write), late = Bench(.write)
+        for bench in [early, late] { _ = bench.next(.begins) }
+        #expect(early.next(.unanswered(.silent, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
+        #expect(early.next(.waited(hasCome: true)) == .ask(Self.one))
+        #expect(late.next(.unanswered(.silent, mayHaveWritten: true), after: 2 * Self.second) == .fail)
+    }
+
+    /// A write that ends whoever gets it must not end them all.
+    @Test func aWriteIsSentThreeTimesAtMost() {
+        let bench = Bench(.write)
+        _ = bench.next(.begins)
+        for _ in 0..<2 {
+            #expect(nanoseconds(bench.next(.unanswered(.closed, mayHaveWritten: true))) != nil)
+            #expect(bench.next(.waited(hasCome: true)) == .ask(Self.one))
+        }
+        #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .fail)
+    }
+
+    @Test func aChangeIsNotSentAgain() {
+        for silence in [CallerOperation.Silence.closed, .silent] {
+            let bench = Bench(.change)
+            _ = bench.next(.begins)
+            // The look at the key changes nothing.
+            #expect(nanoseconds(bench.next(.unanswered(silence))) != nil)
+            #expect(bench.next(.waited(hasCome: true)) == .ask(Self.one))
+            #expect(bench.next(.unanswered(silence, mayHaveWritten: true)) == .fail)
+            #expect(bench.operation.isAmbiguous)
+        }
+    }
+
+    @Test func whoIsOvertakenTriesForAsLongAsAnybodyWaits() {
+        let bench = Bench(.change)
+        _ = bench.next(.begins)
+        for _ in 0..<3 { #expect(bench.next(.overtaken, after: Self.second / 2) == .ask(Self.one)) }
+        #expect(bench.next(.overtaken, after: Self.second / 2) == .fail)
+    }
+
+    @Test func clocksAreSetRightOnce() {
+        let bench = Bench(.write)
+        _ = bench.next(.begins)
+        #expect(bench.next(.tooLate) == .ask(Self.one))
+        #expect(bench.next(.tooLate) == .fail)
+    }
+
+    @Test func aReadAsksTheCopiesAndThenWhoComesNext() {
+        let bench = Bench(.read(loads: true))
+        #expect(bench.next(.begins) == .ask(Self.one))
+        #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be there")
+        #expect(bench.next(.waited(hasCome: false)) == .askCopies(of: Self.one))
+        #expect(bench.next(.heldNowhere(isReached: true)) == .wait(for: Self.one, nanoseconds: 300_000_000))
+        #expect(bench.next(.waited(hasCome: false), after: 300_000_000) == .ask(Self.one))
+        #expect(bench.next(.unanswered(.unreachable)) == .askCopies(of: Self.one))
+        #expect(bench.next(.heldNowhere(isReached: true)) == .load)
+    }
+
+    @Test func aLoaderDoesNotWaitForTheSuccessorOfASilentOwner() {
+        for loads in [false, true] {
+            let bench = Bench(.read(loads: loads))
+            _ = bench.next(.begins)
+            #expect(bench.next(.unanswered(.silent)) == .askCopies(of: Self.one))
+            #expect(bench.next(.heldNowhere(isReached: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
+            if !loads { #expect(bench.next(.waited(hasCome: false), after: 300_000_000) == .load) }
+        }
+        let bench = Bench(.read(loads: false))
+        _ = bench.next(.begins)
+        _ = bench.next(.unanswered(.silent))
+        #expect(bench.next(.heldNowhere(isReached: false)) == .load, "it has been gone for long")
+    }
+
+    /// However others answer, an operation ends.
+    @Test func nothingGoesOnForEver() {
+        let events: [CallerOperation.Event] = [
+            .refused(isAgreed: true), .refused(isAgreed: false), .overtaken, .heldNowhere(isReached: true),
+            .unanswered(.unreachable), .unanswered(.closed), .unanswered(.silent),
+        ]
+        for kind in [CallerOperation.Kind.read(loads: true), .read(loads: false), .write, .change] {
+            for event in events {
+                let bench = Bench(kind)
+                var step = bench.next(.begins), steps = 0
+                while step != .load, step != .fail {
+                    steps += 1
+                    if steps > 5_000 {
+                        Issue.record("\(kind) goes on after \(event)")
+                        break
+                    }
+                    if let time = nanoseconds(step) {
+                        step = bench.next(.waited(hasCome: false), after: time)
+                    } else if case .askCopies = step {
+                        step = bench.next(.heldNowhere(isReached: true), after: 1_000_000)
+                    } else {
+                        step = bench.next(event, after: 1_000_000)
+                    }
+                }
+            }
+            let bench = Bench(kind)
+            bench.owner = nil
+            let step = bench.next(.begins)
+            #expect(step == .load || step == .fail)
+        }
+    }
+}

@@ -1,0 +1,63 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import Testing
+
+@Suite struct OwnerMachineTests {
+    @Test func ownerThatStopsServingStoresNothing() {
+        for var write in [OwnerWrite(ackedBy: 1, isCallerHere: false), OwnerWrite(removingOlderThan: stamp(5))] {
+            let minted = write.stamp(above: stamp(1), mint: { $0.successor }, isServing: { false })
+            #expect(minted == nil)
+            #expect(write.next(after: .refused, others: 1) == .refuse)
+        }
+    }
+
+    /// If the process is paused before it mints, the check must see that the lease has lapsed.
+    @Test func leaseIsCheckedAfterStampIsMinted() {
+        var write = OwnerWrite(ackedBy: 1, isCallerHere: false), isServing = true
+        let minted = write.stamp(above: stamp(1)) {
+            isServing = false
+            return $0.successor
+        } isServing: {
+            isServing
+        }
+        #expect(minted == nil)
+    }
+
+    @Test func aChangeIsWrittenOnlyWhereNothingCameBetween() {
+        func step(known: Stamp, mint: (Stamp) -> Stamp?) -> OwnerWrite.Step {
+            var write = OwnerWrite(ackedBy: 1, isCallerHere: false, seen: stamp(5))
+            let minted = write.stamp(above: known, mint: mint, isServing: { true })
+            return write.next(after: minted == nil ? .refused : .stored, others: 1)
+        }
+        #expect(step(known: stamp(6)) { $0.successor } == .overtaken)
+        #expect(step(known: stamp(5)) { _ in nil } == .tooLate)
+        #expect(step(known: stamp(5)) { $0.successor } == .copy(confirmations: 0, isRequired: false))
+    }
+
+    /// A removal that the caller's journal asks for stands below the write, which another holder may have.
+    @Test func whatIsOlderThanAConfirmedWriteGoesAndTheWriteStays() {
+        var write = OwnerWrite(removingOlderThan: stamp(5))
+        let removal = write.stamp(above: stamp(4), mint: { $0.successor }, isServing: { true })
+        #expect(removal == stamp(5).predecessor)
+        #expect(write.next(after: .stored, others: 2) == .copy(confirmations: 0, isRequired: false))
+        for held in [stamp(5).predecessor, stamp(5), stamp(6)] {
+            let none = write.stamp(above: held, mint: { $0.successor }, isServing: { true })
+            #expect(none == nil)
+            #expect(write.next(after: .refused, others: 2) == .superseded)
+        }
+    }
+
+    @Test func copiesAreWaitedForAsOftenAsNeeded() {
+        func copy(ackedBy: Int, isCallerHere: Bool, others: Int) -> OwnerWrite.Step {
+            OwnerWrite(ackedBy: ackedBy, isCallerHere: isCallerHere).next(after: .stored, others: others)
+        }
+        #expect(copy(ackedBy: 1, isCallerHere: false, others: 2) == .copy(confirmations: 0, isRequired: false))
+        #expect(copy(ackedBy: 1, isCallerHere: true, others: 2) == .copy(confirmations: 1, isRequired: false))
+        #expect(copy(ackedBy: 1, isCallerHere: true, others: 0) == .copy(confirmations: 0, isRequired: false))
+        #expect(copy(ackedBy: 2, isCallerHere: true, others: 2) == .copy(confirmations: 1, isRequired: true))
+        #expect(copy(ackedBy: 3, isCallerHere: false, others: 1) == .copy(confirmations: 1, isRequired: true), "a small cluster")
+    }
+
+    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+}

@@ -1,0 +1,32 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+/// Voters that are gone for good: their slots stay silent, and whoever waits for them must not cost the cluster much.
+@Suite struct LostVotersTests {
+    @Test func whoWaitsInVainAsksSeldom() throws {
+        let ids = (1...5).map { PeerID(high: $0, low: 1) }, present = Array(ids[1...2]), lost = Array(ids[2...4])
+        let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
+        var configuration = VoterConfiguration(minimumPeers: 3)
+        configuration.slotRange = 0..<10
+        var machine = VoterMachine(configuration, scheme: scheme, me: ids[0]), effects: [VoterMachine.Effect] = []
+        let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
+        machine.handle(.placement(placement, present: present), now: Instant(nanoseconds: 0, hlc: 1_000), into: &effects)
+        var questions = [Int](repeating: 0, count: 60)  // by second
+        for tick in 0..<6_000 {
+            let now = Instant(nanoseconds: Int64(tick) * 10_000_000, hlc: 1_000 + UInt64(tick))
+            let calls = effects
+            effects = []
+            for case .call(let id, .seal(let seal), _) in calls {
+                questions[tick / 100] += 1
+                let open = VoterList(voters: lost, since: 900, entered: 900, voted: [7], votedAt: [900])
+                let answer = SealAnswer(lists: seal.isQuery ? [] : [OpenList(list: open, slots: seal.slots.slots)])
+                machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
+            }
+            machine.handle(.tick, now: now, into: &effects)
+        }
+        #expect(machine.silentCount == 10)
+        #expect(questions[0...1].reduce(0, +) >= 8, "\(questions)")
+        #expect(questions[40...].reduce(0, +) <= 20, "\(questions)")
+    }
+}

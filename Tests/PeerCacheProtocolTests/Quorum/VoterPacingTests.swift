@@ -1,0 +1,62 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+/// Placement changes that follow each other closely must not multiply the voters' work.
+@Suite struct VoterPacingTests {
+    /// One voter of three, with a single slot.
+    private struct Voter {
+        let ids = (1...6).map { PeerID(high: $0, low: $0) }
+        var machine: VoterMachine
+        /// The unanswered seals and queries.
+        var calls: [(id: VoterMachine.CallID, seal: Seal, peer: PeerID)] = []
+        private var clock: UInt64 = 1_000
+
+        init() throws {
+            var configuration = VoterConfiguration(minimumPeers: 3)
+            configuration.slotRange = 0..<1
+            machine = VoterMachine(configuration, scheme: try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2)), me: ids[0])
+            let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
+            handle(.placement(placement, present: Array(ids[1...2])))
+        }
+
+        /// Handles an input. The monotonic time does not advance, so no timer expires.
+        mutating func handle(_ input: VoterMachine.Input) {
+            var effects: [VoterMachine.Effect] = []
+            clock += 1
+            machine.handle(input, now: Instant(nanoseconds: 0, hlc: clock), into: &effects)
+            for case .call(let id, .seal(let seal), let peer) in effects { calls.append((id, seal, peer)) }
+        }
+
+        /// Answers the oldest call to a peer.
+        mutating func answer(from peer: PeerID, with answer: (Seal) -> SealAnswer) throws {
+            let call = calls.remove(at: try #require(calls.firstIndex { $0.peer == peer }))
+            handle(.answered(call.id, .sealed(answer(call.seal))))
+        }
+
+        func callCount(to peer: PeerID) -> Int { calls.count { $0.peer == peer } }
+    }
+
+    @Test func changedListsAreSentOnceThePendingSealIsAnswered() throws {
+        var voter = try Voter()
+        let (fast, slow) = (voter.ids[1], voter.ids[2])
+        for former in voter.ids[3...] {
+            let list = VoterList(voters: [fast, slow, former])
+            try voter.answer(from: fast) { SealAnswer(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
+        }
+        #expect(voter.callCount(to: slow) == 1)
+        try voter.answer(from: slow) { _ in SealAnswer() }
+        #expect(voter.calls.filter { $0.peer == slow }.map(\.seal.lists.count) == [3])
+    }
+
+    @Test func listsAreDroppedAsSoonAsAllVotersAreKnownToVote() throws {
+        var voter = try Voter()
+        let others = voter.ids[1...2], list = VoterList(voters: Array(voter.ids[0...2]))
+        while let call = voter.calls.first(where: { !$0.seal.isQuery }) {
+            try voter.answer(from: call.peer) { SealAnswer(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
+        }
+        #expect(voter.machine.silentCount == 0 && !voter.machine.lists[0].isEmpty)
+        for peer in others { try voter.answer(from: peer) { SealAnswer(voting: $0.slots) } }
+        #expect(voter.machine.lists[0].isEmpty)
+    }
+}

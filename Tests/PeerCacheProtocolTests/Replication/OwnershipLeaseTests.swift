@@ -1,0 +1,136 @@
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import Testing
+
+@Suite struct OwnershipLeaseTests {
+    private static let second: Int64 = 1_000_000_000
+
+    private func id(_ number: Int) -> PeerID { PeerID(high: UInt64(number), low: UInt64(number)) }
+
+    /// Members 1 to `count`. Those in `gone` have left, or have died of the given cause.
+    private func view(_ count: Int, gone: [Int] = [], cause: DeathCause? = .silent) -> MembershipView {
+        let members = (1...count).map { number in
+            let record = MemberRecord(id: id(number), address: PeerAddress(host: "127.0.0.1", port: 1))
+            return gone.contains(number)
+                ? Member(record, status: cause == nil ? .left : .dead, cause: cause) : Member(record, status: .alive)
+        }
+        return MembershipView(me: id(1), members: members, version: 1, digest: 1)
+    }
+
+    private func joined(_ me: Int, of count: Int) -> OwnershipLease {
+        var lease = OwnershipLease(me: id(me), duration: .seconds(3), writeDuration: .milliseconds(500), isolationTimeout: .seconds(30))
+        lease.update(view(count), now: 0)
+        #expect(lease.status == .lapsed, "a peer that is still searching is not authoritative")
+        lease.join(now: 0)
+        #expect(lease.status == .held)
+        return lease
+    }
+
+    private func renew(_ lease: inout OwnershipLease, by voters: [Int], during seconds: ClosedRange<Int64>) {
+        for second in seconds {
+            lease.tick(now: second * Self.second)
+            for voter in voters { lease.renew(by: id(voter), sentAt: second * Self.second, now: second * Self.second) }
+        }
+    }
+
+    @Test(arguments: [
+        (me: 1, count: 1, reached: [Int](), holds: true), (3, 3, [2], true), (1, 3, [], false), (1, 5, [2], false), (5, 5, [3, 4], true),
+        (1, 2, [], true), (2, 2, [], false), (4, 4, [1], true), (4, 4, [3], false),
+    ])
+    func leaseNeedsMajorityAndLowestIDBreaksTie(_ test: (me: Int, count: Int, reached: [Int], holds: Bool)) {
+        var lease = joined(test.me, of: test.count)
+        renew(&lease, by: test.reached, during: 1...10)
+        #expect((lease.status == .held) == test.holds)
+    }
+
+    @Test(arguments: [(count: 3, milliseconds: 500 as Int64), (5, 500), (2, 3_000)])
+    func writesNeedRecentRenewalExceptInClusterOfTwo(_ test: (count: Int, milliseconds: Int64)) throws {
+        var lease = joined(test.count, of: test.count)
+        #expect(lease.writableUntil < 0, "the machine has not seen the lease yet")
+        lease.acknowledge(try #require(lease.pendingChange))
+        renew(&lease, by: Array(1..<test.count), during: 1...2)
+        #expect(lease.validUntil == 5 * Self.second)
+        #expect(lease.writableUntil == 2 * Self.second + test.milliseconds * 1_000_000)
+    }
+
+    @Test func renewalCountsFromWhenItWasSent() {
+        var lease = joined(3, of: 3)
+        lease.renew(by: id(1), sentAt: Self.second, now: 10 * Self.second)
+        #expect(lease.status == .lapsed)
+    }
+
+    @Test func pauseIsNoticedEvenIfFirstEventIsRenewal() {
+        var lease = joined(3, of: 3)
+        let generation = lease.generation
+        lease.renew(by: id(1), sentAt: 10 * Self.second, now: 10 * Self.second)
+        #expect(lease.status == .held && lease.generation > generation)
+    }
+
+    @Test func minorityContinuesOnlyAfterIsolationTimeout() {
+        var lease = joined(1, of: 3)
+        lease.update(view(3, gone: [2, 3]), now: 8 * Self.second)
+        renew(&lease, by: [], during: 9...37)
+        #expect(lease.status == .lapsed)
+        lease.tick(now: 38 * Self.second)
+        #expect(lease.status == .heldInIsolation)
+    }
+
+    @Test func newcomersDoNotMakeMinorityAuthoritative() {
+        var lease = joined(1, of: 3)
+        lease.update(view(6, gone: [2, 3]), now: 8 * Self.second)
+        renew(&lease, by: [4, 5, 6], during: 9...20)
+        #expect(lease.status == .lapsed)
+    }
+
+    @Test(arguments: [nil, DeathCause.crashed, .replaced]) func membersThatAreKnownToBeGoneDoNotCount(cause: DeathCause?) {
+        var lease = joined(3, of: 3)
+        lease.update(view(3, gone: [1, 2], cause: cause), now: Self.second)
+        renew(&lease, by: [], during: 2...10)
+        #expect(lease.status == .held && lease.generation == 1)
+    }
+
+    @Test func majorityStopsCountingUnresponsiveMembers() {
+        var lease = joined(5, of: 5)
+        renew(&lease, by: [3, 4], during: 1...8)
+        lease.update(view(5, gone: [1, 2]), now: 8 * Self.second)
+        renew(&lease, by: [4], during: 9...20)
+        #expect(lease.status == .held)
+    }
+
+    @Test func membersThatThisPeerBelievesDeadCannotRenewItsLease() {
+        var lease = joined(1, of: 3)
+        lease.update(view(3, gone: [2, 3]), now: 8 * Self.second)
+        renew(&lease, by: [2, 3], during: 9...10)
+        #expect(lease.status == .lapsed)
+        lease.update(view(3), now: 10 * Self.second)
+        renew(&lease, by: [2], during: 11...11)
+        #expect(lease.status == .held)
+    }
+
+    @Test(arguments: [(pause: 32, isNoticed: false), (34, true)] as [(pause: Int64, isNoticed: Bool)])
+    func peerThatIsMajorityByItselfNoticesPauseBeyondIsolationTimeout(_ test: (pause: Int64, isNoticed: Bool)) throws {
+        var lease = joined(1, of: 2)
+        lease.acknowledge(try #require(lease.pendingChange))
+        #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed)
+        lease.tick(now: test.pause * Self.second)
+        #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed, "It stays invalid until the machine has been told.")
+        let inputs = lease.pendingChange?.inputs ?? []
+        #expect(inputs.contains { if case .resumed = $0 { true } else { false } } == test.isNoticed)
+    }
+
+    @Test func singleInstanceIsUnaffectedByPause() throws {
+        var lease = joined(1, of: 1)
+        lease.acknowledge(try #require(lease.pendingChange))
+        lease.discardRenewals(suspendedFor: 1_000 * Self.second, now: 1_000 * Self.second)
+        #expect(lease.pendingChange == nil && lease.validUntil > 1_000 * Self.second)
+    }
+
+    @Test func largeClusterHasBoundedVoters() { #expect(joined(100, of: 100).voters.count == OwnershipLease.maxVoters) }
+
+    @Test func suspensionEndsLease() {
+        var lease = joined(3, of: 3)
+        lease.discardRenewals(now: 1)
+        #expect(lease.status == .lapsed)
+    }
+}

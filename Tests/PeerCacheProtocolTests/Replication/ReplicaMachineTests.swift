@@ -1,0 +1,333 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+@Suite struct ReplicaMachineTests {
+    /// A cluster of `placed` settled peers, with one more that has not joined yet.
+    private func settled(_ placed: Int, copies: [Int]) throws -> MachineCluster {
+        var cluster = MachineCluster(peers: placed + 1, copies: copies)
+        try cluster.place(Array(0..<placed))
+        cluster.run()
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        cluster.pages = []
+        return cluster
+    }
+
+    @Test func newOwnerServesOnlySlotsThatItHasFetched() throws {
+        var cluster = try settled(2, copies: [2])
+        try cluster.place([0, 1, 2])
+        cluster.run { !$0.isPull }
+        #expect(cluster.servedCount(at: 2) == 0)
+        #expect(cluster.machines[0].owedCount > 0, "the previous owner keeps its copies")
+        cluster.run()
+        #expect(cluster.servedCount(at: 2) == cluster.slots(ownedBy: 2).count)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+    }
+
+    @Test func takeoverWaitsForUnresponsiveMemberUntilItIsDeclaredDead() throws {
+        var cluster = try settled(2, copies: [2])
+        try cluster.place([0, 1, 2])
+        cluster.unresponsive = [0]
+        cluster.run(seconds: 30)
+        #expect(cluster.servedCount(at: 2) == 0)
+        try cluster.place([1, 2])
+        cluster.run()
+        #expect(cluster.servedCount(at: 2) == cluster.slots(ownedBy: 2).count)
+    }
+
+    @Test func demandedSlotIsFetchedWhileBackgroundPageIsInFlight() throws {
+        var cluster = try settled(1, copies: [1])
+        try cluster.place([0, 1])
+        cluster.run { !$0.isPull }
+        let background = cluster.calls.map(\.id), slot = try #require(cluster.slots(ownedBy: 1).last)
+        cluster.handle(.demand(SlotSet([slot])), at: 1)
+        cluster.run { !background.contains($0.id) }
+        #expect(cluster.availability(of: slot, at: 1) == .owner)
+        #expect(cluster.servedCount(at: 1) == 1)
+    }
+
+    @Test func newDemandsForLowSlotsDoNotStarveHighOnes() throws {
+        var cluster = try settled(1, copies: [1])
+        try cluster.place([0, 1])
+        cluster.run { !$0.isPull }
+        let background = cluster.calls.map(\.id), slots = cluster.slots(ownedBy: 1)
+        func deliverUrgentCall() {
+            let urgent = cluster.calls.map(\.id).filter { !background.contains($0) }
+            cluster.run { urgent.contains($0.id) }
+        }
+        cluster.handle(.demand(SlotSet([slots[1_000]])), at: 1)
+        cluster.handle(.demand(SlotSet([slots[2_000]] + slots[100..<900])), at: 1)
+        deliverUrgentCall()
+        deliverUrgentCall()
+        #expect(cluster.availability(of: slots[2_000], at: 1) == .owner)
+        cluster.run { !background.contains($0.id) }
+        #expect(cluster.servedCount(at: 1) == 802)
+    }
+
+    @Test func takeoverSourceIsKnownOnlyBetweenFenceAndTransfer() throws {
+        var cluster = try settled(2, copies: [2])
+        try cluster.place([1], leaving: [0])
+        let slot = try #require(Slot.all.last { cluster.availability(of: $0, at: 1) != .owner })
+        #expect(cluster.machines[1].takeoverSource(of: slot) == nil, "the previous owner may still accept writes")
+        cluster.run { !$0.isPull }
+        #expect(cluster.machines[1].takeoverSource(of: slot) == cluster.ids[0])
+        cluster.run()
+        #expect(cluster.machines[1].takeoverSource(of: slot) == nil)
+    }
+
+    @Test func takeoverHasNoSingleSourceAfterCrash() throws {
+        var cluster = try settled(3, copies: [3])
+        let slots = cluster.slots(ownedBy: 2)
+        cluster.unresponsive = [2]
+        try cluster.place([0, 1, 3])
+        cluster.run { !$0.isPull }
+        for peer in [0, 1, 3] {
+            #expect(slots.contains { cluster.placement.owner(of: $0) == cluster.ids[peer] })
+            #expect(slots.allSatisfy { cluster.machines[peer].takeoverSource(of: $0) == nil }, "either replica may have the last write")
+        }
+    }
+
+    @Test(arguments: [1, 11] as [Int64]) func copiesSurviveOnlyShortTimeWithoutOwners(seconds: Int64) throws {
+        var cluster = try settled(1, copies: [1])
+        try cluster.place([], leaving: [0])
+        cluster.run(seconds: seconds)
+        try cluster.place([1], leaving: [0])
+        cluster.run()
+        #expect(cluster.servedCount(at: 1) == Slot.count)
+        #expect(cluster.pages.isEmpty == (seconds > 10))
+    }
+
+    @Test func orderlyHandoffTransfersOnlyToNewPeer() throws {
+        var cluster = try settled(3, copies: [2, 3])
+        try cluster.place([0, 1, 2, 3])
+        cluster.run()
+        #expect(!cluster.pages.isEmpty && cluster.pages.allSatisfy { $0.to == 3 })
+    }
+
+    @Test func successorOfCrashedOwnerMergesOtherReplica() throws {
+        var cluster = try settled(3, copies: [3])
+        let slot = try #require(cluster.slots(ownedBy: 2).first)
+        cluster.unresponsive = [2]
+        try cluster.place([0, 1])
+        let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) })
+        cluster.run { !$0.isPull }
+        #expect(cluster.availability(of: slot, at: successor) == .unavailable)
+        cluster.run()
+        let modes = cluster.pages.filter { $0.to == successor }.compactMap { $0.modes[slot] }
+        #expect(modes.count == 1 && modes.allSatisfy { !$0.isReplacement })
+        #expect(cluster.availability(of: slot, at: successor) == .owner)
+    }
+
+    /// A join during another transfer once split the batches into single slots.
+    @Test func batchesStayFullWhenSlotsHaveDifferentModes() throws {
+        var cluster = try settled(3, copies: [2, 3])
+        cluster.unresponsive = [0]
+        try cluster.place([1, 2])
+        cluster.run { !$0.isPull }
+        try cluster.place([1, 2, 3])
+        cluster.run(seconds: 2)
+        let pages = cluster.pages.filter { $0.to == 3 }
+        #expect(cluster.machines[3].unsettledCount == 0)
+        #expect(pages.reduce(0) { $0 + $1.slots.count } > pages.count * PullRequest.slotsMax * 9 / 10)
+    }
+
+    @Test func ownerStopsServingAfterLapseUntilMembersHaveReported() throws {
+        var cluster = try settled(2, copies: [2])
+        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.run()
+        #expect(cluster.servedCount(at: 0) == 0)
+        cluster.handle(.authority(.held), at: 0)
+        #expect(cluster.servedCount(at: 0) == 0)
+        cluster.run()
+        #expect(cluster.servedCount(at: 0) == cluster.slots(ownedBy: 0).count)
+        #expect(cluster.pages.isEmpty, "nobody else took over, so the copies are still good")
+    }
+
+    @Test func resumedOwnerReplacesItsCopyWithSuccessors() throws {
+        var cluster = try settled(2, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first)
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.run()
+        cluster.unresponsive = []
+        cluster.handle(.authority(.lapsed), at: 0)
+        try cluster.place([0, 1])
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run()
+        #expect(cluster.pages.contains { $0.to == 0 && $0.modes[slot]?.isReplacement == true })
+    }
+
+    /// The successor has not missed anything that it acknowledged, so its copy must remain the base.
+    @Test(arguments: [false, true]) func returningOwnerDoesNotMarkItsSuccessorStale(hasLapsed: Bool) throws {
+        var cluster = try settled(2, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first)
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.run()
+        cluster.unresponsive = []
+        if hasLapsed {
+            cluster.handle(.authority(.lapsed), at: 0)
+        } else {
+            // The owner has declared the other peer dead too, and serves until that one has reported.
+            try cluster.place([0])
+        }
+        try cluster.place([0, 1])
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.run { if case .missed = $0.question { true } else { false } }
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run(seconds: 5)
+        #expect(cluster.pages.first { $0.to == 0 && $0.modes[slot] != nil }?.modes[slot]?.isReplacement == true)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
+    }
+
+    @Test func returningOwnerThatLosesTheSlotDoesNotMarkItsSuccessorStale() throws {
+        var cluster = try settled(2, copies: [2])
+        let owned = cluster.slots(ownedBy: 0)
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.run()
+        cluster.unresponsive = []
+        cluster.handle(.authority(.lapsed), at: 0)
+        try cluster.place([0, 1])
+        try cluster.place([0, 1, 2])
+        let slot = try #require(owned.first { cluster.placement.owner(of: $0) == cluster.ids[2] })
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.run { $0.from == 0 }
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run(seconds: 5)
+        #expect(cluster.pages.first { $0.to == 2 && $0.modes[slot] != nil }?.from == 1)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
+    }
+
+    @Test func replicaOfTheSameTermIsToldWhileTheTakeoverWaitsForAnotherMember() throws {
+        var cluster = try settled(3, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first { cluster.placement.peers(of: $0, copies: 2).last == cluster.ids[1] })
+        cluster.handle(.authority(.lapsed), at: 0)
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.unresponsive = [2]
+        cluster.handle(.authority(.held), at: 0)
+        cluster.run()
+        #expect(cluster.servedCount(at: 0) == 0 && cluster.availability(of: slot, at: 1) == .unavailable)
+    }
+
+    @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
+        var cluster = try settled(2, copies: [2])
+        let (ofPaused, ofOther) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
+        cluster.unresponsive = [0]
+        try cluster.place([1])
+        cluster.handle(.authority(.heldInIsolation), at: 1)
+        cluster.run()
+        cluster.unresponsive = []
+        cluster.handle(.resumed, at: 0)
+        try cluster.place([0, 1])
+        cluster.run(seconds: 2)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        #expect(!cluster.pages.contains { $0.to == 1 && $0.modes[ofOther] != nil }, "Nothing of the paused peer may replace a later write.")
+        for slot in [ofPaused, ofOther] {
+            #expect(cluster.pages.contains { if $0.to == 0, case .replace = $0.modes[slot] { true } else { false } })
+        }
+    }
+
+    @Test func displacedReplicaKeepsItsCopyUntilSuccessorHasCopiedSlot() throws {
+        var cluster = try settled(3, copies: [1, 2])
+        let before = cluster.placement, owned = cluster.slots(ownedBy: 2).count
+        cluster.changes = []
+        try cluster.place([0, 1], leaving: [2])
+        let kept = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
+        let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
+        // Owners may fetch their slots, but replicas may not.
+        cluster.run(seconds: 2) { call in
+            if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
+        }
+        #expect(cluster.machines[2].owedCount == kept + owned)
+        #expect(cluster.changes.count { $0 == (2, .release(rank: 1)) } == owned, "Caches without replicas would become stale.")
+        cluster.run(seconds: 2)
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+    }
+
+    @Test func replicaThatMissedWriteIsUnavailableUntilItHasCopiedSlot() throws {
+        var cluster = try settled(2, copies: [2])
+        let slot = try #require(cluster.slots(ownedBy: 0).first)
+        cluster.machines[0].markDirty(slot, at: cluster.ids[1])
+        cluster.run { _ in false }
+        #expect(cluster.machines[0].dirtyCount == 1, "the miss counts until the replica has acknowledged it")
+        cluster.run { !$0.isPull }
+        #expect(cluster.machines[0].dirtyCount == 0)
+        #expect(cluster.availability(of: slot, at: 1) == .unavailable && !cluster.machines[1].isComparable(slot, isVoting: true))
+        cluster.run()
+        #expect(cluster.availability(of: slot, at: 1) == .replica && cluster.pages.flatMap(\.slots) == [slot])
+    }
+
+    @Test func pageRequestedUnderEarlierPlacementIsNotApplied() throws {
+        var cluster = try settled(1, copies: [1])
+        try cluster.place([0, 1])
+        cluster.run { !$0.isPull }
+        let call = try #require(cluster.calls.first { $0.isPull })
+        #expect(!cluster.machines[1].pageModes(of: call.id).isEmpty)
+        try cluster.place([0, 1])
+        #expect(cluster.machines[1].pageModes(of: call.id).isEmpty)
+        cluster.handle(.answered(call.id, .pulled(slots: PullRequest.slotsMax, next: 0, bytes: 1)), at: 1)
+        #expect(cluster.servedCount(at: 1) == 0)
+    }
+
+    @Test func establishedOwnerMergesWritesOfPeerThatStartedAlone() throws {
+        var cluster = try settled(1, copies: [1])
+        try cluster.place([1])
+        try cluster.place([0, 1])
+        cluster.run()
+        let kept = try #require(cluster.slots(ownedBy: 0).first), moved = try #require(cluster.slots(ownedBy: 1).first)
+        #expect(cluster.pages.compactMap { $0.modes[kept] } == [.mergeDiverged(since: 2)])
+        #expect(cluster.pages.compactMap { $0.modes[moved] } == [.replaceDiverged(since: 2)])
+    }
+
+    @Test func newOwnerFetchesFromLastOwnerThatSendsNoReport() throws {
+        var cluster = try settled(2, copies: [1, 2])
+        let before = cluster.placement
+        cluster.legacy = [0, 1]
+        try cluster.place([0, 1, 2])
+        cluster.run()
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        let owned = Set(cluster.slots(ownedBy: 2))
+        for page in cluster.pages where page.to == 2 {
+            #expect(page.slots.allSatisfy { !owned.contains($0) || before.owner(of: $0) == cluster.ids[page.from] })
+        }
+    }
+
+    @Test func lastPeerOwesNothingWhenItLeaves() throws {
+        var cluster = try settled(1, copies: [2])
+        try cluster.place([], leaving: [0])
+        #expect(cluster.machines[0].owedCount == 0 && cluster.servedCount(at: 0) == 0)
+    }
+
+    @Test func unansweredRepairIsRetried() throws {
+        var cluster = try settled(2, copies: [2]), repairs = 0
+        let bucket = try #require(cluster.slots(ownedBy: 0).first.flatMap { BucketIndex.all(of: $0).first })
+        for _ in 0..<Int(ReplicaConfiguration().repairCycle / .seconds(1)) + 20 where repairs < 2 {
+            cluster.run { _ in false }
+            for call in exchange(&cluster.calls, with: []) {
+                if case .compare(let buckets) = call.question {
+                    cluster.handle(.answered(call.id, .differ(buckets.filter { $0 == bucket })), at: call.from)
+                } else if case .repair(bucket) = call.question {
+                    repairs += 1
+                    cluster.handle(.answered(call.id, .none), at: call.from)
+                }
+            }
+        }
+        #expect(repairs == 2)
+    }
+
+    @Test func votersCompareWhatTheyVoteOn() throws {
+        var cluster = MachineCluster(peers: 4, copies: []), compared: [Slot: Set<[PeerID]>] = [:]
+        try cluster.place([0, 1, 2, 3], voters: 3)
+        let ids = cluster.ids
+        cluster.run(seconds: ReplicaConfiguration().repairCycle.components.seconds + 1) { call in
+            guard case .compare(let buckets) = call.question else { return true }
+            for bucket in buckets { Slot(index: bucket.slot).map { _ = compared[$0, default: []].insert([ids[call.from], ids[call.to]]) } }
+            return true
+        }
+        for slot in Slot.all {
+            let voters = cluster.placement.peers(of: slot, copies: 3)
+            #expect(compared[slot] == [[voters[0], voters[1]], [voters[0], voters[2]], [voters[1], voters[2]]])
+        }
+    }
+}

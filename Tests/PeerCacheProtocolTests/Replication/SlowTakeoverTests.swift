@@ -1,0 +1,51 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+/// Takeovers that a slow replica or another membership change interrupts.
+@Suite struct SlowTakeoverTests {
+    /// The late replica may have the only copy of a write that the crashed owner acknowledged.
+    @Test(arguments: [false, true]) func successorOfCrashedOwnerWaitsForLateReplica(reportsInTime: Bool) throws {
+        var cluster = MachineCluster(peers: 3, copies: [3])
+        try cluster.place([0, 1, 2])
+        cluster.run()
+        let slot = try #require(cluster.slots(ownedBy: 2).first)
+        cluster.pages = []
+        cluster.unresponsive = [2]
+        try cluster.place([0, 1])
+        let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) }), replica = 1 - successor
+
+        cluster.run(seconds: 5) { $0.to != replica || (reportsInTime && !$0.isPull) }
+        #expect(cluster.availability(of: slot, at: successor) == .unavailable)
+
+        cluster.run()
+        #expect(cluster.pages.contains { $0.from == replica && $0.to == successor && $0.slots.contains(slot) })
+        #expect(cluster.availability(of: slot, at: successor) == .owner)
+    }
+
+    /// In a rolling deploy, the next peer starts while the others are still fetching the slots of the one that left.
+    @Test func joinDuringAnotherTransferNeedsFewRequests() throws {
+        var cluster = MachineCluster(peers: 5, copies: [2, 3])
+        try cluster.place([0, 1, 2, 3])
+        cluster.run()
+        try cluster.place([1, 2, 3], leaving: [0])
+        cluster.run { !$0.isPull }
+        var batches = 0
+        cluster.run { call in
+            if call.isPull { batches += 1 }
+            return !call.isPull || batches <= 100
+        }
+        try #require(cluster.machines[1...3].allSatisfy { $0.unsettledCount > 0 })
+
+        try cluster.place([1, 2, 3, 4], leaving: [0])
+        var requests = 0
+        cluster.run(seconds: 2) { call in
+            if call.from == 4 { requests += 1 }
+            return true
+        }
+        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.owedCount == 0 })
+        // The new peer stores three quarters of the slots.
+        let fullBatches = Slot.count * 3 / 4 / PullRequest.slotsMax
+        #expect((fullBatches * 9 / 10...fullBatches * 2).contains(requests))
+    }
+}

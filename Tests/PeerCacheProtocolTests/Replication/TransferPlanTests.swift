@@ -1,0 +1,99 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import Testing
+
+@Suite struct TransferPlanTests {
+    private let me = PeerID(high: 9, low: 9), a = PeerID(high: 1, low: 1), b = PeerID(high: 2, low: 2)
+    private let lastOwner = SlotCopy(origin: 10, term: 100, isComplete: true, isLastOwner: true)
+
+    private var blank: SlotCopy {
+        var copy = SlotCopy()
+        copy.isEmpty = true
+        return copy
+    }
+
+    private func replica(rank: UInt8, term: UInt64 = 100, isStale: Bool = false) -> SlotCopy {
+        var copy = SlotCopy(origin: 10, term: term, rank: rank, isComplete: true)
+        copy.isStale = isStale
+        return copy
+    }
+
+    private func plan(_ own: SlotCopy, _ others: SlotCopy...) -> TransferPlan {
+        TransferPlan(takingOver: own, as: me, others: zip([a, b], others).map { ($0, $1) }, origin: 10, clock: 500)
+    }
+
+    @Test func lastOwnerIsOnlySource() {
+        let plan = plan(blank, replica(rank: 1), lastOwner)
+        #expect(plan.steps == [.init(b, .replace(keepingSince: 500))])
+        #expect(plan.result.term == 500 && plan.result.previousTerm == 100)
+    }
+
+    @Test func staleCopyOfAnotherGroupContributesItsRemovals() {
+        var other = SlotCopy(origin: 300, term: 300, rank: 1, isComplete: true)
+        other.isStale = true
+        #expect(plan(lastOwner, other).steps == [.init(a, .mergeRemovals)])
+    }
+
+    @Test func dormantCopyYieldsToSuccessorButNotToPeerThatStartedAlone() {
+        var own = lastOwner
+        own.isDormant = true
+        let other = SlotCopy(origin: 300, term: 300, isComplete: true, isLastOwner: true)
+        #expect(plan(own, other).steps == [.init(a, .replace(keepingSince: 500))])
+        let meeting = TransferPlan(takingOver: own, as: me, others: [(a, other)], origin: 10, clock: 500, startTimes: [10, 300])
+        #expect(meeting.steps == [.init(a, .mergeDiverged(since: 300))])
+    }
+
+    @Test func replicasCopyAgainIfOneOfThemMissedWrite() {
+        var owner = lastOwner
+        owner.hasLaggingReplica = true
+        #expect(plan(blank, owner).result.previousTerm == 0)
+    }
+
+    @Test func lastWritesOfCrashedOwnerAreMergedFromEveryCopy() {
+        let plan = plan(replica(rank: 1), replica(rank: 2), SlotCopy(origin: 10))
+        #expect(plan.steps == [.init(a, .merge(since: 100)), .init(b, .merge(since: 100))])
+        #expect(plan.result.previousTerm == 0)
+    }
+
+    @Test func emptyCopyIsReplacedEvenIfNoCopyIsComplete() {
+        let partial = SlotCopy(origin: 10)
+        #expect(plan(blank, partial, partial).steps == [.init(a, .replace(keepingSince: 0)), .init(b, .merge(since: 0))])
+    }
+
+    @Test func copyOfLaterTermWins() {
+        #expect(plan(lastOwner, replica(rank: 2, term: 200)).steps == [.init(a, .replaceDiverged(since: 200))])
+    }
+
+    @Test func replicaUnawareOfOrderlyHandoffStillCounts() {
+        var informed = replica(rank: 2, term: 200)
+        informed.previousTerm = 100
+        #expect(plan(replica(rank: 1), informed).steps == [.init(a, .merge(since: 100))])
+    }
+
+    @Test func staleCopyIsNeverBase() {
+        #expect(plan(replica(rank: 1, isStale: true), replica(rank: 2)).steps == [.init(a, .replace(keepingSince: 100))])
+        let alone = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true))
+        #expect(alone.steps.isEmpty && alone.discardsOwnCopy)
+    }
+
+    @Test func establishedGroupWinsOverLaterTerm() {
+        let younger = SlotCopy(origin: 300, term: 400, isComplete: true, isLastOwner: true)
+        #expect(plan(younger, lastOwner).steps == [.init(a, .replaceDiverged(since: 300))])
+        #expect(plan(lastOwner, younger).steps == [.init(a, .mergeDiverged(since: 300))])
+    }
+
+    @Test func uncontestedOwnerKeepsItsTerm() {
+        let plan = plan(lastOwner, replica(rank: 1))
+        #expect(plan.steps.isEmpty && plan.result.term == 100)
+    }
+
+    @Test func reportSurvivesEncodingAndRejectsTruncation() throws {
+        var flagged = replica(rank: 3, isStale: true)
+        (flagged.previousTerm, flagged.isEmpty, flagged.isServing, flagged.hasLaggingReplica) = (7, true, true, true)
+        let report = SlotReport(origin: 10, slots: SlotSet(Slot.all)) { [nil, lastOwner, flagged][$0.index % 3] }
+        let bytes = report.bytes
+        #expect(try bytes.withUnsafeBytes { try SlotReport($0) } == report)
+        for count in [0, 9, 30, bytes.count - 1] { #expect(bytes.prefix(count).withUnsafeBytes { try? SlotReport($0) } == nil) }
+        #expect((bytes + [0, 0, 3, 0]).withUnsafeBytes { try? SlotReport($0) } == nil, "there is no third copy")
+    }
+}

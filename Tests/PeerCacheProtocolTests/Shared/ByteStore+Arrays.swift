@@ -1,0 +1,1 @@
+../../PeerCacheStoreTests/ByteStore+Arrays.swift

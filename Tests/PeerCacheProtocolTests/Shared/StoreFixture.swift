@@ -1,0 +1,1 @@
+../../PeerCacheStoreTests/StoreFixture.swift

@@ -1,0 +1,162 @@
+import CPeerWire
+import CProtobufC
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import Testing
+import WireSamples
+
+/// What instances of the old and the new revision say to each other during a deploy.
+///
+/// To what is recorded here something may be added. Whatever else changes it makes them misunderstand each other, and needs another version in
+/// the handshake (`HandshakeConfiguration.versions`).
+@Suite struct WireCompatibilityTests {
+    /// Numbers and types of the fields.
+    private static let fields = """
+        PeerFrame: hlc 1/9, requests 2/16*, responses 3/16*, chunks 4/16*, gossip 5/16*, hello 6/16, goodbye 7/6, cancels 8/8*, \
+        invalidations 9/16*, chunks_taken 10/6*
+        Hello: member 1/16, hash_fingerprint 2/9, placement_rule 3/6, slots 4/6, buckets_per_slot 5/6, clock_weight 6/6
+        Request: id 1/8, kind 2/6, deadline_ms 3/6, cache 4/15, type 5/7, key 6/15, value 7/15, ttl_ms 8/8, stamp_clock 9/9, \
+        stamp_origin 10/7, flags 11/6, chunked 12/8, placement 14/9, scheme 15/6, trace 16/15, guard_clock 18/9, guard_origin 19/7, \
+        legacy_tags 20/15, lease 21/9, tags 60/15
+        Response: id 1/8, status 2/6, value 3/15, ttl_ms 4/8, stamp_clock 5/9, stamp_origin 6/7, chunked 7/8, message 8/15, placement \
+        9/9, near 20/9, copied_through 21/9, source_version 22/9, legacy_tags 23/15, lease 24/9, miss 25/6, tags 60/15
+        Chunk: id 1/8, response 2/12, bytes 3/15
+        Invalidation: stamp_clock 3/9, stamp_origin 4/7, hash 5/9, number 6/9, everything 7/12
+        Gossip: kind 1/6, digest 2/9, wants_reply 3/12, members 4/16*, sequence 5/8, id_high 6/9, id_low 7/9, incarnation 8/6, step 9/6, \
+        cutoff 10/9, words 11/9*, states 12/8*, host 13/15, port 14/6
+        Member: id_high 1/9, id_low 2/9, incarnation 3/6, status 4/6, host 5/15, port 6/6, name 7/15, zone 8/15, region 9/15, weight \
+        10/6, metadata 11/15, version_low 12/6, version_high 13/6, hlc 14/9, cause 15/6, since 16/9, accuser 17/7, started 18/9
+        Claim: slots 1/15, missed 2/6
+        ClaimAnswer: complete 1/15, partial 2/15, owned 3/16*, floors 4/16*, tag_removals 6/15, report 50/15
+        Ownership: since 1/9, slots 2/15
+        CacheFloor: cache 1/15, clock 2/9, origin 3/7
+        Pull: slots 1/6*, bucket 2/6, bucket_only 3/12
+        Page: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*
+        Bucket: index 1/6, floor_clock 2/9, floor_origin 3/7, entries 4/16*, gathered 5/16*
+        Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, legacy_tags 8/15, tagged_kind 9/6, \
+        tags 60/15, hidden_value 61/15
+        Compare: buckets 1/6*, words 2/7*, floor_clocks 3/9*, floor_origins 4/7*
+        Listing: next 1/6, slots 2/15, keys 3/15
+        Seal: copies 1/6, read_from 2/6, acked_by 3/6, slots 4/15, query 5/12, lists 6/16*, since 7/9
+        OpenList: voters 1/9*, entered 2/9, slots 4/6*, voted 6/9*, closers 7/9*, since 9/9, voted_at 10/9*
+        SealAnswer: voting 1/15, lists 2/16*, forgotten 3/16*, founded 4/15, floors 5/16*, founding 6/15, empty 8/15, since 9/9, \
+        tag_removals 10/15
+        Caches: caches 1/16*
+        Cache: name 1/15, type 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, replaces 60/15
+        TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
+        """
+
+    private static var descriptors: [ProtobufCMessageDescriptor] {
+        [
+            peercache__peer_frame__descriptor, peercache__hello__descriptor, peercache__request__descriptor,
+            peercache__response__descriptor, peercache__chunk__descriptor, peercache__invalidation__descriptor,
+            peercache__gossip__descriptor, peercache__member__descriptor, peercache__claim__descriptor,
+            peercache__claim_answer__descriptor, peercache__ownership__descriptor,
+            peercache__cache_floor__descriptor, peercache__pull__descriptor, peercache__page__descriptor, peercache__bucket__descriptor,
+            peercache__entry__descriptor, peercache__compare__descriptor, peercache__listing__descriptor, peercache__seal__descriptor,
+            peercache__open_list__descriptor,
+            peercache__seal_answer__descriptor, peercache__caches__descriptor, peercache__cache__descriptor,
+            peercache__tag_removals__descriptor,
+        ]
+    }
+
+    @Test func fieldsAreOnlyAdded() {
+        let told = Self.fields.split(separator: "\n").map { line in
+            line.split { $0 == " " || $0 == "," }.filter { $0.contains("/") }.map(String.init)
+        }
+        let fields = Self.descriptors.map { message in
+            UnsafeBufferPointer(start: message.fields, count: Int(message.n_fields)).map { field in
+                "\(field.id)/\(field.type.rawValue)\(field.label == PROTOBUF_C_LABEL_REPEATED ? "*" : "")"
+            }
+        }
+        #expect(fields == told)
+    }
+
+    private func names<Kind: RawRepresentable<Number>, Number: FixedWidthInteger>(_ kind: Kind.Type) -> String {
+        (0...127 as ClosedRange<Number>).compactMap { number in kind.init(rawValue: number).map { "\($0) \(number)" } }.joined(
+            separator: ", ")
+    }
+
+    @Test func numbersKeepTheirMeaning() {
+        #expect(
+            names(RequestKind.self) == """
+                get 1, getMany 2, set 3, remove 4, apply 5, readClock 6, clearCache 7, inspect 8, claim 9, pull 10, compare 11, seal \
+                12, read 13, store 14, removeOlder 20, fill 21, look 24, change 25, keys 26, introduce 28, status 30, \
+                outdate 31, outdateBuckets 32, owe 33, setMany 34, everywhere 35, renewLease 50, noteReads 51, removeTags 60, lock 80, unlock 81, validate 82
+                """)
+        #expect(
+            names(ResponseStatus.self) == """
+                ok 1, absent 2, notOwner 3, noLoader 4, loadFailed 5, overloaded 6, incompatible 7, unsupported 8, valueTooLarge 10, \
+                superseded 12, forgotten 13, notHolder 14, clockSkew 15, shuttingDown 16, timedOut 17, malformed 18, abstained 19, \
+                held 20, removed 21, tooLate 22, load 23, overtaken 24
+                """)
+        #expect(names(Goodbye.self) == "idle 0, duplicate 1, replaced 2, leaving 3, protocolError 4, clockSkew 5")
+        #expect(names(MemberStatus.self) == "alive 0, suspect 1, leaving 2, left 3, dead 4")
+        #expect(names(DeathCause.self) == "silent 0, crashed 1, replaced 2")
+        #expect(names(Accusation.Step.self) == "accuse 0, vote 1, objection 2")
+        #expect(names(WireEntry.Kind.self) == "value 0, tombstone 1, deferred 2")
+        let flags: [RequestFlags] = [
+            .fallback, .tombstone, .fill, .gathering, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
+            .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere, .readOnly,
+        ]
+        #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30])
+    }
+
+    /// Commit 923598c has other kinds for requests and entries that bring a value with tags.
+    @Test func valuesWithTagsAreTakenInAsTheReleasedRevisionSendsThem() throws {
+        for (number, kind) in [(27, .set), (29, .store)] as [(UInt8, RequestKind)] {
+            #expect(SampleFrame.decode([0x12, 2, 0x10, number]) == .success([.request(OwnedRequest(kind: kind))]))
+        }
+        let entry: [UInt8] = [0x12, 1, 5, 0x1A, 1, 6, 0x38, 1, 0x42, 4, 1, 2, 3, 4, 0x48, 1]
+        let bucket = [0x22, UInt8(entry.count)] + entry, page = [0x0A, 1, 7, 0x12, UInt8(bucket.count)] + bucket
+        var kinds: [WireEntry.Kind] = []
+        _ = try page.withUnsafeBytes { try PageReader.page($0) { bucket, _ in kinds += bucket.entries.map(\.kind) } }
+        #expect(kinds == [.value])
+    }
+
+    /// Peers of the release before the field `lease` have it in `placement`, in both directions.
+    @Test func leasesAreUnderstoodWithoutTheirField() throws {
+        var fill = OwnedRequest(kind: .fill), load = OwnedResponse(id: 1, status: .load)
+        (fill.lease, load.lease) = (5, 6)
+        var payload = SampleFrame.payload(of: [.request(fill), .response(load)], hlc: 7)
+        var empty = Peercache__PeerFrame()
+        peercache__peer_frame__init(&empty)
+        let message = try #require(protobuf_c_message_unpack(empty.base.descriptor, nil, payload.count, payload))
+        defer { protobuf_c_message_free_unpacked(message, nil) }
+        let frame = UnsafeRawPointer(message).load(as: Peercache__PeerFrame.self)
+        let request = try #require(frame.requests[0]), response = try #require(frame.responses[0])
+        #expect(request.pointee.placement == 5 && response.pointee.placement == 6)
+        (request.pointee.lease, response.pointee.lease) = (0, 0)
+        payload = [UInt8](repeating: 0, count: protobuf_c_message_get_packed_size(message))
+        #expect(protobuf_c_message_pack(message, &payload) == payload.count)
+        #expect(SampleFrame.decode(payload) == .success([.request(fill), .response(load)]))
+    }
+
+    /// How fields are used beyond their numbers: what is sent with one added, and lists within a value.
+    @Test func framesLookAsBefore() {
+        var set = OwnedRequest(kind: .set)
+        (set.id, set.deadlineMilliseconds, set.cache, set.type, set.key, set.value) = (1, 2, [3], 4, [5], [6])
+        (set.ttlMilliseconds, set.stamp, set.flags, set.placement, set.scheme) = (7, Stamp(clock: 8, origin: 9), 10, 11, 12)
+        var many = OwnedRequest(kind: .getMany)
+        many.id = 13
+        for key in [[14], [15, 16]] as [[UInt8]] { key.withUnsafeBytes { WireKeys.append($0, to: &many.value) } }
+        var response = OwnedResponse(id: 17, status: .absent)
+        (response.ttlMilliseconds, response.stamp, response.near, response.copiedThrough) = (18, Stamp(clock: 19, origin: 20), 21, 22)
+        let accusation = GossipMessage.accusation(Accusation(.vote, PeerID(high: 23, low: 24), incarnation: 25))
+        let messages: [OwnedMessage] = [
+            .gossip(accusation), .invalidation(WireInvalidation(.key(hash: 26, below: Stamp(clock: 27, origin: 28)), number: 29)),
+            .request(set), .request(many), .response(response), .cancel(id: 30), .goodbye(.leaving),
+        ]
+        let payload = SampleFrame.payload(of: messages, hlc: 31)
+        let hex = payload.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        #expect(
+            hex == """
+                091f000000000000002a180808311700000000000000391800000000000000401948024a20191b00000000000000251c000000291a00000000000000\
+                311d0000000000000012310801100318022201032d040000003201053a010640084908000000000000005509000000580a710b00000000000000780c\
+                120d080d10023a0701000e02000f101a280811100220132913000000000000003514000000a1011500000000000000a9011600000000000000401e38\
+                04
+                """)
+        #expect(SampleFrame.decode(payload) == .success(messages))
+    }
+}

@@ -1,0 +1,46 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import PeerCacheTestTools
+import Testing
+
+@Suite struct ByteStoreKeysTests {
+    /// What is held comes once, in whole buckets, however many entries share a block of the index.
+    @Test(arguments: [100, 3_000, 30_000]) func everyKeyComesOnce(count: UInt64) throws {
+        let store = try ByteStore(limit: 16 << 20, shards: nil), now = Tick(1_000)
+        let caches = [try store.register("a"), try store.register("b")]
+        for slot in Slot.all { store.adopt(slot) }
+        var random = SeededRandom(seed: count), held = Set<UInt64>()
+        for number in 0..<count {
+            // A few buckets have most of the keys.
+            let spread = UInt64.random(in: 0...3, using: &random) == 0 ? UInt64.max : 0x001F_FFFF_FFFF_FFFF
+            let id = KeyID(hash: .random(in: 0...spread, using: &random), cache: caches[number % 5 == 0 ? 1 : 0])
+            let stamp = Stamp(clock: 1_000 << 22 + number, origin: 1)
+            withUnsafeBytes(of: number) { key in
+                let result =
+                    switch number % 5 {
+                    case 1: store.applyTombstone(id, key.bytes, stamp: stamp, keep: Tick(2_000), now: now)
+                    case 2: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: .seconds(100), kind: .explicit, now: now)
+                    default: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: nil, kind: .explicit, now: now)
+                    }
+                // Values of a ttl have expired when the keys are listed.
+                if result == .stored, number % 5 > 2, Slot(hash: id.hash).index != 5 { held.insert(number) }
+            }
+        }
+        #expect(store.memory.evictions == 0)
+        var keys: [UInt64] = [], next = 0, pages = 0
+        while next < BucketIndex.count {
+            let page = store.keys(
+                of: caches[0], from: next, now: Tick(10_000), isWanted: { $0.index != 5 }, incomplete: SlotSet([Slot(hash: 0)]))
+            #expect(page.next > next)
+            #expect(page.slots.count == (pages == 0 ? 1 : 0))
+            try page.keys.withUnsafeBytes { bytes in
+                for key in try #require(WireKeys(bytes, countMax: .max)) { keys.append(key.loadUnaligned(as: UInt64.self)) }
+            }
+            next = page.next
+            pages += 1
+        }
+        #expect(keys.count == held.count && Set(keys) == held)
+        #expect(pages > 1 || count < 30_000)
+    }
+}

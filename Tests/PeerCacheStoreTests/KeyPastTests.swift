@@ -1,0 +1,177 @@
+import PeerCacheCore
+import PeerCacheStore
+import Testing
+
+/// Whether a store tells why a key has no value: for each reason 100,000 misses of a store that holds three times as many entries; a tenth of that where
+/// nothing is optimised.
+@Suite struct KeyPastTests {
+    private static let count = _isDebugAssertConfiguration() ? 10_000 : 100_000
+
+    /// A store that is full, with one cache and all slots, and a clock that goes on with the writes.
+    private final class Subject {
+        let store: ByteStore, cache: CacheIndex
+        var milliseconds = StoreFixture.milliseconds, writes: UInt64 = 0
+        var now: Tick { Tick(milliseconds: milliseconds) }
+
+        init() throws {
+            store = try ByteStore(limit: 10 << 20 + KeyPastTests.count * 200, shards: nil)
+            cache = try store.register("users")
+            store.adoptAll()
+            put("first", 0..<KeyPastTests.count * 3)
+        }
+
+        func with<Result>(_ kind: String, _ number: Int, _ body: (KeyID, [UInt8]) -> Result) -> Result {
+            let key = TestKey("\(kind) \(number)", hash: publicHash("\(kind) \(number)", seed: 7), cache: cache)
+            return body(key.id, key.bytes)
+        }
+
+        func stamp() -> Stamp {
+            writes += 1
+            if writes.isMultiple(of: 100) { milliseconds += 1 }
+            return Stamp(clock: milliseconds << 16 | writes & 0xFFFF, origin: 1)
+        }
+
+        func put(_ kind: String, _ numbers: Range<Int>, ttl: Duration? = nil, tags: ValueTags = .empty) {
+            let value: [UInt8] = [1]
+            tags.bytes.withUnsafeBytes { tags in
+                for number in numbers {
+                    let stamp = stamp()
+                    with(kind, number) {
+                        _ = store.apply($0, $1, value: value, tags: tags, stamp: stamp, ttl: ttl, kind: .fill, now: now)
+                    }
+                }
+            }
+        }
+
+        /// Of the keys that are not held: how many there are, and the share whose fate is this one.
+        func misses(_ kind: String, _ fate: KeyFate?) -> (count: Int, right: Double) {
+            var misses = 0, right = 0
+            for number in 0..<KeyPastTests.count {
+                with(kind, number) { id, key in
+                    if store.visit(id, key, now: now, { _, _ in }) { return }
+                    misses += 1
+                    if store.past(id, key, now: now)?.fate == fate { right += 1 }
+                }
+            }
+            return (misses, Double(right) / Double(max(1, misses)))
+        }
+
+        func upkeep() {
+            _ = store.expire(now: now, entriesMax: .max)
+            while store.sweep(now: now, bytesMax: 1 << 20) {}
+        }
+    }
+
+    @Test func neverHeld() throws {
+        let subject = try Subject()
+        subject.put("others", 0..<Self.count)  // others have gone for them
+        let (count, right) = subject.misses("never", nil)
+        #expect(count == Self.count && right >= 0.95, "\(right)")
+        #expect(subject.store.checkInvariants() == nil)
+    }
+
+    @Test func evicted() throws {
+        let subject = try Subject()
+        subject.put("evicted", 0..<Self.count)
+        var others = 0
+        while subject.with("evicted", Self.count - 1, { subject.store.held($0, $1) != nil }) {
+            subject.put("others", others..<others + 1000)
+            others += 1000
+        }
+        let (count, right) = subject.misses("evicted", .evicted)
+        #expect(count > Self.count * 9 / 10 && right >= 0.95, "\(right) of \(count)")
+    }
+
+    @Test func expired() throws {
+        let subject = try Subject()
+        subject.put("expired", 0..<Self.count, ttl: .seconds(10))
+        subject.milliseconds += 11_000
+        #expect(subject.misses("expired", .expired) == (Self.count, 1))
+        subject.upkeep()
+        let (count, right) = subject.misses("expired", .expired)
+        #expect(count == Self.count && right >= 0.95, "\(right)")
+    }
+
+    @Test func removed() throws {
+        let subject = try Subject()
+        subject.put("removed", 0..<Self.count)
+        for number in 0..<Self.count {
+            let stamp = subject.stamp()
+            subject.with("removed", number) {
+                _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: 10_000), now: subject.now)
+            }
+        }
+        subject.upkeep()  // most removals are too many to be kept for themselves
+        let (count, right) = subject.misses("removed", .removed)
+        #expect(count == Self.count && right >= 0.95, "\(right)")
+    }
+
+    @Test func removedByTag() throws {
+        let subject = try Subject()
+        subject.put("tagged", 0..<Self.count, tags: ValueTags(hashes: [77]))
+        subject.milliseconds += 1
+        subject.store.removeTag(77, through: subject.milliseconds << 16)
+        #expect(subject.misses("tagged", .tagged) == (Self.count, 1))
+        // They go one by one, as others need the room.
+        subject.put("others", 0..<Self.count)
+        let (count, right) = subject.misses("tagged", .tagged)
+        #expect(count == Self.count && right >= 0.95, "\(right)")
+    }
+
+    @Test func removedWithItsCache() throws {
+        let subject = try Subject()
+        subject.put("cleared", 0..<1000)
+        subject.store.raiseCacheFloor(subject.cache, to: subject.stamp())
+        #expect(
+            subject.store.past(subject.with("cleared", 1) { id, _ in id }, Array("cleared 1".utf8), now: subject.now)?.fate
+                == .removed)
+        subject.upkeep()
+        #expect(subject.with("cleared", 999) { subject.store.past($0, $1, now: subject.now) }?.fate == .removed)
+    }
+
+    /// The last event counts, and what came of a key before its present value is still known.
+    @Test func laterEventsReplaceEarlierOnes() throws {
+        let subject = try Subject()
+        subject.put("key", 0..<1, ttl: .seconds(1))
+        subject.milliseconds += 2000
+        subject.upkeep()
+        let expired = try #require(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) })
+        #expect(expired.fate == .expired && abs(expired.at.distance(to: subject.now)) <= 32)
+        subject.put("key", 0..<1)
+        #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.fate == .expired)
+        let stamp = subject.stamp()
+        subject.with("key", 0) {
+            _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: 100), now: subject.now)
+        }
+        #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.stamp == stamp)
+        subject.put("key", 0..<1)
+        #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.fate == .removed)
+    }
+
+    /// Some hundred entries, of which one goes every five seconds: the last one's time is known exactly, wherever its line has it.
+    @Test func smallStoresKnowWhatWentAndWhen() throws {
+        let store = try ByteStore(limit: 4 << 20, shards: 1), cache = try store.register("users")
+        store.adoptAll()
+        var milliseconds = StoreFixture.milliseconds
+        for number in 0..<300 {
+            let key = TestKey("key \(number)", hash: publicHash("key \(number)", seed: 7), cache: cache), value: [UInt8] = [1]
+            _ = store.apply(
+                key.id, key.bytes, value: value, stamp: Stamp(clock: milliseconds << 16, origin: 1),
+                ttl: .seconds(1), kind: .fill, now: Tick(milliseconds: milliseconds))
+            milliseconds += 5000
+            let now = Tick(milliseconds: milliseconds)
+            _ = store.expire(now: now, entriesMax: .max)
+            let found = store.past(key.id, key.bytes, now: now), past = try #require(found)
+            #expect(past.fate == .expired && abs(past.at.distance(to: now)) <= 40, "\(number): \(past.at.distance(to: now))")
+        }
+        #expect(store.checkInvariants() == nil)
+    }
+
+    /// A byte for each entry that is held.
+    @Test func costsOneByteForAnEntry() throws {
+        let subject = try Subject()
+        let memory = subject.store.memory
+        #expect(subject.store.fateBytes <= memory.entries, "\(subject.store.fateBytes) bytes for \(memory.entries) entries")
+        #expect(subject.store.fateBytes > memory.entries / 2)
+    }
+}

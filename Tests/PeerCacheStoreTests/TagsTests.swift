@@ -1,0 +1,114 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import Testing
+
+/// Values with tags: they lie beside the value, travel with it, and a removal of one of them makes it a miss.
+@Suite struct TagsTests {
+    private let fixture: StoreFixture
+
+    init() throws { fixture = try StoreFixture() }
+
+    @discardableResult
+    private func apply(
+        _ key: TestKey, _ value: [UInt8] = [1, 2, 3], tags: [UInt32], _ stamp: Stamp, in fixture: StoreFixture? = nil
+    ) -> WriteResult {
+        ValueTags(hashes: tags).bytes.withUnsafeBytes { tags in
+            (fixture ?? self.fixture).store.apply(
+                key.id, key.bytes, value: value, tags: tags, stamp: stamp, ttl: nil, kind: .explicit,
+                now: StoreFixture.now)
+        }
+    }
+
+    /// Around the borders of what is read without a lock, of chunks and of pieces.
+    @Test(arguments: [0, 1, 7]) func valuesComeBackWithAndWithoutThem(count: Int) throws {
+        let tags = ValueTags(hashes: (0..<count).map { UInt32($0) &* 0x9E37_79B1 })
+        #expect(tags.count == count)
+        let lengths = [0, 1, 8, 950, 1_000] + Array(4_040...4_100) + Array(8_150...8_200) + [70_000, 200_000]
+        for (number, length) in lengths.enumerated() {
+            let value = (0..<length).map { UInt8(truncatingIfNeeded: $0 &* 7 &+ $0 >> 8) }, key = fixture.key("\(number)"),
+                bytes = key.bytes
+            let result = tags.bytes.withUnsafeBytes { tags in
+                fixture.store.apply(
+                    key.id, bytes, value: value, tags: tags, stamp: StoreFixture.stamp(number), ttl: nil, kind: .fill,
+                    now: StoreFixture.now)
+            }
+            #expect(result == .stored)
+            #expect(
+                fixture.store.withValue(key.id, bytes, now: StoreFixture.now) { $1.withUnsafeBytes { Array($0) } } == value,
+                "\(length) bytes")
+            var parts: ([UInt8], [UInt8])?
+            fixture.store.visit(key.id, bytes, now: StoreFixture.now, withTags: true) { info, content in
+                content.withUnsafeBytes {
+                    let (tags, value) = info.split($0)
+                    parts = (Array(tags), Array(value))
+                }
+            }
+            #expect(parts?.0 == tags.bytes && parts?.1 == value, "\(length) bytes")
+            var copy = [UInt8](repeating: 0, count: tags.bytes.count + length)
+            _ = copy.withUnsafeMutableBytes { fixture.store.copy(key.id, bytes, into: $0, now: StoreFixture.now, withTags: true) }
+            #expect(copy == tags.bytes + value, "\(length) bytes")
+            copy = [UInt8](repeating: 0, count: length)
+            _ = copy.withUnsafeMutableBytes { fixture.store.copy(key.id, bytes, into: $0, now: StoreFixture.now) }
+            #expect(copy == value, "\(length) bytes")
+            #expect(fixture.store.tags(key.id, bytes) == tags && fixture.held(key)?.valueBytes == length)
+        }
+        #expect(fixture.store.checkInvariants() == nil)
+    }
+
+    @Test func aRemovalIsComparedWithTheValuesStamp() {
+        let (one, both, other, none) = (fixture.key("one"), fixture.key("both"), fixture.key("other"), fixture.key("none"))
+        apply(one, tags: [1], StoreFixture.stamp(1))
+        apply(both, tags: [1, 2], StoreFixture.stamp(2))
+        apply(other, tags: [3], StoreFixture.stamp(3))
+        fixture.apply(none, StoreFixture.stamp(4))
+        fixture.store.removeTag(1, through: StoreFixture.stamp(10).clock)
+        for key in [one, both] { #expect(fixture.read(key) == nil && fixture.held(key) == nil) }
+        for key in [other, none] { #expect(fixture.read(key) != nil && fixture.held(key) != nil) }
+        // Whoever saw the value finds another guard, and nothing older than the value is taken in.
+        #expect(fixture.guardStamp(both) > StoreFixture.stamp(2))
+        #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .forgotten)
+        // A load that began before the removal, and one that began after it.
+        apply(one, tags: [1], StoreFixture.stamp(9))
+        #expect(fixture.read(one) == nil)
+        apply(one, tags: [1], StoreFixture.stamp(11))
+        #expect(fixture.read(one) != nil)
+        fixture.store.forgetCacheFloors()
+        apply(both, tags: [1], StoreFixture.stamp(5))
+        #expect(fixture.read(both) != nil)
+        #expect(fixture.store.checkInvariants() == nil)
+    }
+
+    @Test func whoTakesOverASlotGetsTagsAndRemovals() throws {
+        let target = try StoreFixture(), request = PullRequest(slots: [fixture.slot], bucket: 0)
+        let keys = (0..<40).map { fixture.key("\($0)") }
+        for (number, key) in keys.enumerated() { apply(key, tags: number % 2 == 0 ? [1, 2] : [3], StoreFixture.stamp(number)) }
+        let long = fixture.key("long")
+        apply(long, [UInt8](repeating: 1, count: 20_000), tags: [1], StoreFixture.stamp(1))
+        let page = try #require(fixture.store.page(request, now: StoreFixture.now) { _ in [0] })
+        let context = PageContext(
+            cache: { _ in target.cache }, holds: { _, _ in true }, hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 },
+            accepts: { _ in true }, now: StoreFixture.now)
+        let result = try page.withUnsafeBytes { try target.store.takeIn($0, asked: request, isDoubtful: false, context) }
+        #expect(result.deferred.map(\.key.bytes) == [long.bytes])
+        for key in keys { #expect(target.store.tags(key.id, key.bytes) == fixture.store.tags(key.id, key.bytes)) }
+
+        fixture.store.removeTag(2, through: StoreFixture.stamp(100).clock)
+        let answer = PageWriter.claimAnswer(ClaimAnswer(), floors: [], tags: fixture.store.tagRemovals)
+        _ = try answer.withUnsafeBytes { try PageReader.claimAnswer($0, floor: { _, _ in }, tags: target.store.take) }
+        for (number, key) in keys.enumerated() { #expect((target.read(key) == nil) == (number % 2 == 0)) }
+        #expect(target.store.tagRemovals == fixture.store.tagRemovals && target.store.tagRemovals.count == 4)
+    }
+
+    /// The legacy clocks have false positives, but a value that one of them removes must not affect other keys.
+    @Test func fewOthersGoWithManyRemovals() {
+        for tag in 0..<1_000 as Range<UInt32> { fixture.store.removeTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock) }
+        var gone = 0
+        for number in 0..<5_000 {
+            let key = fixture.key("\(number)")
+            apply(key, tags: [UInt32(number) &* 40_503 &+ 7], StoreFixture.stamp(1))
+            if fixture.read(key) == nil { gone += 1 }
+        }
+        #expect(gone < 50, "\(gone) of 5,000")
+    }
+}
