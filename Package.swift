@@ -83,6 +83,9 @@ let pureModules: [Target] = [
 ]
 
 let modules: [Target] = [
+    .target(name: "PeerCacheNearCache", dependencies: ["CThreadNumber", "PeerCacheStore"]),
+    .target(name: "PeerCacheMessagePack", dependencies: ["CThreadStack", "PeerCacheCore"]),
+    .target(name: "PeerCacheRedisClient", dependencies: ["PeerCacheCore", nio("NIOCore"), nio("NIOPosix")]),
     .target(
         name: "PeerCacheTransport",
         dependencies: sockets + [
@@ -93,7 +96,8 @@ let modules: [Target] = [
     .target(
         name: "PeerCache",
         dependencies: sockets + [
-            "CThreadNumber", "CThreadStack", "PeerCacheTransport", nio("NIOFoundationEssentialsCompat"), nio("NIOHTTP1"), metrics,
+            "PeerCacheMessagePack", "PeerCacheNearCache", "PeerCacheRedisClient", "PeerCacheTransport", "CThreadNumber",
+            nio("NIOFoundationEssentialsCompat"), nio("NIOHTTP1"), metrics,
             lifecycle, configuration, tracing, product("SwiftProtobuf", of: "swift-protobuf", trait: "SwiftProtobuf"),
             .target(name: "CZstd", condition: .when(traits: ["Zstd"])),
         ]),
@@ -121,6 +125,7 @@ let tests: [Target] = [
     .testTarget(name: "PeerCacheStoreTests", dependencies: ["WireSamples", "PeerCacheTestTools", "CAllocationCounter"]),
     .testTarget(name: "PeerCacheMembershipTests", dependencies: ["PeerCacheProtocol", "PeerCacheTestTools", "CAllocationCounter"]),
     .testTarget(name: "PeerCacheProtocolTests", dependencies: ["PeerCacheSimulation", "WireSamples", "CAllocationCounter"]),
+    .testTarget(name: "PeerCacheNearCacheTests", dependencies: ["PeerCacheNearCache", "PeerCacheTestTools", "CAllocationCounter"]),
     .testTarget(name: "PeerCacheSimulationTests", dependencies: ["PeerCacheSimulation"]),
     .testTarget(
         name: "PeerCacheTransportTests", dependencies: ["PeerCacheTransport", "PeerCacheTestTools", "WireSamples", "CTestResolver"]),

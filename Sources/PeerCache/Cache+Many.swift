@@ -1,5 +1,6 @@
 public import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheNearCache
 internal import PeerCacheProtocol
 internal import PeerCacheTransport
 

@@ -1,6 +1,7 @@
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheNearCache
 internal import PeerCacheStore
 internal import PeerCacheTransport
 

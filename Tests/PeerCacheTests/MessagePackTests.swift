@@ -5,6 +5,7 @@ import Testing
 import WireSamples
 
 @testable import PeerCache
+@testable import PeerCacheMessagePack
 
 private struct Everything: Codable, Equatable {
     enum Colour: String, Codable { case red, blue }

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheMessagePack
 
 /// Runs the codecs on threads with the default stack sizes of musl and macOS.
 @Suite struct SmallStackTests {

@@ -2,6 +2,7 @@ internal import CoreMetrics
 internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
+internal import PeerCacheNearCache
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTransport

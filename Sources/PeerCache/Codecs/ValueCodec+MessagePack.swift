@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheMessagePack
 
 extension ValueCodec where Value: Codable {
     /// MessagePack: smaller than JSON, encoded and decoded in about half of its time, and read by libraries of most languages.
@@ -8,7 +9,7 @@ extension ValueCodec where Value: Codable {
     public static var messagePack: ValueCodec {
         ValueCodec(
             name: "msgpack",
-            encode: { value in try CodingStack.encoding(value) { _ in ByteBuffer(bytes: try MessagePackEncoder.encode(value)) } },
-            decode: { try MessagePackDecoder.decode(Value.self, from: Array($0.readableBytesView)) })
+            encode: { ByteBuffer(bytes: try MessagePack.encode($0)) },
+            decode: { try MessagePack.decode(Value.self, from: Array($0.readableBytesView)) })
     }
 }

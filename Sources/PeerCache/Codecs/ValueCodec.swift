@@ -1,5 +1,6 @@
 public import NIOCore
 internal import NIOFoundationEssentialsCompat
+internal import PeerCacheMessagePack
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -106,3 +107,29 @@ extension ValueCodec {
 
 /// Bytes that should begin with a version are too short.
 struct NoVersion: Error {}
+
+extension CodingStack {
+    /// Returns an upper bound for how deeply arrays and objects are nested in a JSON text.
+    static func depth(ofJSON json: ByteBuffer) -> Int {
+        json.withUnsafeReadableBytes { bytes in
+            var depth = 0, deepest = 0, isInString = false, isEscaped = false
+            for byte in bytes {
+                // `JSONDecoder` also accepts UTF-16 and UTF-32, which this scan cannot follow. Only those contain zero bytes.
+                if byte == 0 { return .max }
+                if isInString {
+                    isInString = isEscaped || byte != UInt8(ascii: "\"")
+                    isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
+                    continue
+                }
+                switch byte {
+                case UInt8(ascii: "\""): isInString = true
+                case UInt8(ascii: "["), UInt8(ascii: "{"): depth += 1
+                case UInt8(ascii: "]"), UInt8(ascii: "}"): depth -= 1
+                default: break
+                }
+                deepest = max(deepest, depth)
+            }
+            return deepest
+        }
+    }
+}

@@ -2,6 +2,7 @@ internal import Logging
 internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheMembership
+internal import PeerCacheNearCache
 internal import PeerCacheProtocol
 internal import PeerCacheTransport
 internal import Synchronization
@@ -248,7 +249,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         place.pointee.exchange(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()), ordering: .acquiringAndReleasing)
     }
 
-    private func retire(_ old: UnsafeRawPointer?) { if let old { near.retire(NearRetired(objects: [.fromOpaque(old)])) } }
+    private func retire(_ old: UnsafeRawPointer?) { if let old { near.retire(object: .fromOpaque(old)) } }
 
     // MARK: Comparing
 

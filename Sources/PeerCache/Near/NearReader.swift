@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheNearCache
 internal import PeerCacheStore
 internal import PeerCacheTransport
 
@@ -71,7 +72,7 @@ struct NearReader: @unchecked Sendable {  // unchecked: see above
             }
             let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
             if hasRemovedTag || hit.expires <= now &+ 250 && hit.expires <= ClusterClock.monotonicMilliseconds {
-                store.leave(hit)
+                store.leave(hit.object, line: hit.line)
                 return nil
             }
             let count = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
@@ -84,6 +85,6 @@ struct NearReader: @unchecked Sendable {  // unchecked: see above
     @usableFromInline
     @inline(never)
     func leave(_ hit: Hit) {
-        store._withUnsafeGuaranteedRef { $0.leave(NearStore.Hit(object: hit.object, expires: 0, clock: 0, line: hit.line)) }
+        store._withUnsafeGuaranteedRef { $0.leave(hit.object, line: hit.line) }
     }
 }

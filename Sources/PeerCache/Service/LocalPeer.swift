@@ -1,6 +1,7 @@
 internal import Logging
 internal import PeerCacheCore
 internal import PeerCacheMembership
+internal import PeerCacheNearCache
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTransport

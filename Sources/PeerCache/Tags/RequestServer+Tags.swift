@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheNearCache
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTransport

@@ -1,5 +1,6 @@
 internal import PeerCacheCore
 internal import PeerCacheMembership
+internal import PeerCacheNearCache
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTransport

@@ -1,3 +1,5 @@
+internal import PeerCacheRedisClient
+
 extension CachePeerConfiguration {
     /// A store behind the cluster: see `tier`.
     public struct Tier: Sendable {
@@ -37,8 +39,10 @@ extension CachePeerConfiguration {
             switch kind {
             case .store(let store): return store
             case .redis(let url):
+                let address: RedisAddress
+                do { address = try RedisAddress(url) } catch { throw PeerCacheError(.invalidConfiguration, "tier: \(error)") }
                 return RedisTierStore(
-                    try RedisAddress(url), group: peer.eventLoopGroup, valueBytesMax: peer.limits.valueBytesMax + TierRecord.overhead,
+                    address, group: peer.eventLoopGroup, valueBytesMax: peer.limits.valueBytesMax + TierRecord.overhead,
                     logger: peer.logger)
             }
         }

@@ -3,6 +3,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheRedisClient
 
 struct RedisPartsTests {
     @Test func addressesAreRead() throws {
@@ -27,12 +28,11 @@ struct RedisPartsTests {
         ("unix:///run/redis", "socket"), ("redis://user:x/hunter2", "database"), (":hunter2@redis://h", "scheme"),
     ])
     func whatCannotBeIsRefusedWithAReason(url: String, reason: String) throws {
-        let error = #expect(throws: PeerCacheError.self) { try RedisAddress(url) }
-        let text = try #require(error).description
-        #expect(text.contains(reason) && !text.contains("hunter2"), "\(text)")
         var configuration = CachePeerConfiguration(cluster: "c")
         configuration.tier = .redis(url)
-        #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
+        let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
+        let text = try #require(error).description
+        #expect(text.contains("tier: the URL") && text.contains(reason) && !text.contains("hunter2"), "\(text)")
     }
 
     @Test func repliesArriveInAnyPieces() throws {

@@ -1,12 +1,11 @@
 internal import CThreadStack
-internal import NIOCore
 
 /// Gives the JSON and MessagePack codecs enough stack for deeply nested values.
 ///
 /// `Codable` recurses once per level. Threads have 8 MiB of stack with glibc, but only 512 KiB on macOS and 128 KiB with musl, which is too
 /// little for ``Nesting/containersMax`` levels. The limit must be the same on every platform, because peers decode each other's values. So a
 /// value that is too deep for the current thread is encoded or decoded on a temporary thread with a large stack.
-enum CodingStack {
+package enum CodingStack {
     /// The stack that is reserved for each level. This includes a margin for the caller's frames and for large `Codable` types.
     private static let bytesPerLevel = 8 * 1024
     private static let largeStackBytes = 8 * 1024 * 1024
@@ -20,7 +19,7 @@ enum CodingStack {
     }
 
     /// Calls `encode` on a stack that is large enough for the value. Its argument says whether the depth has already been checked.
-    static func encoding<Output>(_ value: some Encodable, _ encode: (_ isDepthChecked: Bool) throws -> Output) throws -> Output {
+    package static func encoding<Output>(_ value: some Encodable, _ encode: (_ isDepthChecked: Bool) throws -> Output) throws -> Output {
         guard let levelsMax else { return try encode(false) }
         do { try Nesting.check(value, containersMax: levelsMax) } catch is NestedTooDeep {
             return try onLargeStack { try encode(false) }
@@ -29,33 +28,9 @@ enum CodingStack {
     }
 
     /// Calls `decode` on a stack that is large enough for `depth` levels. The depth is only evaluated on threads with a small stack.
-    static func decoding<Output>(depth: @autoclosure () -> Int, _ decode: () throws -> Output) throws -> Output {
+    package static func decoding<Output>(depth: @autoclosure () -> Int, _ decode: () throws -> Output) throws -> Output {
         guard let levelsMax, depth() > levelsMax else { return try decode() }
         return try onLargeStack(decode)
-    }
-
-    /// Returns an upper bound for how deeply arrays and objects are nested in a JSON text.
-    static func depth(ofJSON json: ByteBuffer) -> Int {
-        json.withUnsafeReadableBytes { bytes in
-            var depth = 0, deepest = 0, isInString = false, isEscaped = false
-            for byte in bytes {
-                // `JSONDecoder` also accepts UTF-16 and UTF-32, which this scan cannot follow. Only those contain zero bytes.
-                if byte == 0 { return .max }
-                if isInString {
-                    isInString = isEscaped || byte != UInt8(ascii: "\"")
-                    isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
-                    continue
-                }
-                switch byte {
-                case UInt8(ascii: "\""): isInString = true
-                case UInt8(ascii: "["), UInt8(ascii: "{"): depth += 1
-                case UInt8(ascii: "]"), UInt8(ascii: "}"): depth -= 1
-                default: break
-                }
-                deepest = max(deepest, depth)
-            }
-            return deepest
-        }
     }
 
     private static func onLargeStack<Output>(_ body: () throws -> Output) throws -> Output {

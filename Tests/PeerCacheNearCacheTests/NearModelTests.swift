@@ -1,6 +1,6 @@
-import PeerCache
+import PeerCacheNearCache
 import PeerCacheCore
-import PeerCacheTesting
+import PeerCacheTestTools
 import Testing
 
 /// Random operations against a dictionary that never forgets. A miss is always allowed when there is an eviction to explain it, a wrong hit never.

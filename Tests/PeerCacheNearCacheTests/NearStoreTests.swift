@@ -1,4 +1,4 @@
-import PeerCache
+import PeerCacheNearCache
 import PeerCacheCore
 import Testing
 

@@ -1,5 +1,5 @@
 internal import CThreadNumber
-internal import Synchronization
+package import Synchronization
 
 #if canImport(Darwin)
 internal import Darwin
@@ -14,8 +14,8 @@ internal import Musl
 ///
 /// A reader writes the current epoch into the line of its thread, reads, and clears the line. What a writer has unlinked is marked with the
 /// epoch of that moment and destroyed when no line holds that epoch or an earlier one.
-struct NearReaders {
-    typealias Line = UnsafeMutablePointer<Atomic<UInt64>>
+package struct NearReaders {
+    package typealias Line = UnsafeMutablePointer<Atomic<UInt64>>
 
     private static let lineCount = 128
     /// Two cache lines, as prefetchers fetch pairs.
@@ -42,7 +42,7 @@ struct NearReaders {
     ///
     /// Short: no suspension and no user code in between, but for copying a value.
     @inline(__always)
-    func enter() -> Line? {
+    package func enter() -> Line? {
         let line = line(Int(truncatingIfNeeded: peercache_thread_number()) & (Self.lineCount &- 1))
         let seen = epoch.pointee.load(ordering: .acquiring)
         // In one order with the fence in `advance`: either that one sees the line, or we see what was unlinked before it.
@@ -55,7 +55,7 @@ struct NearReaders {
 
     /// A fence and not a releasing store: the optimiser moves the retain of a value that was read past the latter.
     @inline(__always)
-    func leave(_ line: Line) {
+    package func leave(_ line: Line) {
         atomicMemoryFence(ordering: .releasing)
         line.pointee.store(0, ordering: .relaxed)
     }

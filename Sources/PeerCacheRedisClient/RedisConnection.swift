@@ -5,19 +5,19 @@ internal import Musl
 #elseif canImport(Darwin)
 internal import Darwin
 #endif
-internal import NIOCore
+package import NIOCore
 internal import NIOPosix
 internal import PeerCacheCore
 
 /// One connection to a server: sends commands at once, whatever others wait for, and gives each caller its replies.
-final class RedisConnection: Sendable {
+package final class RedisConnection: Sendable {
     private let channel: any Channel
     private let replies: RedisReplies
 
     private init(_ channel: any Channel, _ replies: RedisReplies) { (self.channel, self.replies) = (channel, replies) }
 
     /// - Parameter bytesMax: of one reply.
-    static func open(_ address: RedisAddress, group: any EventLoopGroup, bytesMax: Int) async throws -> RedisConnection {
+    package static func open(_ address: RedisAddress, group: any EventLoopGroup, bytesMax: Int) async throws -> RedisConnection {
         let replies = RedisReplies(bytesMax: bytesMax)
         let bootstrap = ClientBootstrap(group: group).connectTimeout(.seconds(1)).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(replies) }
@@ -29,7 +29,7 @@ final class RedisConnection: Sendable {
     }
 
     /// Cancelling the task closes the connection: nobody knows any more which reply is whose.
-    func send(_ commands: RedisCommands) async throws -> [RedisReply] {
+    package func send(_ commands: RedisCommands) async throws -> [RedisReply] {
         if commands.count == 0 { return [] }
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
@@ -44,7 +44,7 @@ final class RedisConnection: Sendable {
         }
     }
 
-    func close() { channel.close(promise: nil) }
+    package func close() { channel.close(promise: nil) }
 }
 
 /// The replies of one connection, for those who wait.

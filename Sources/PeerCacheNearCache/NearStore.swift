@@ -48,7 +48,7 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
     /// sweep has removed the copy.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
-    let readers = NearReaders()
+    package let readers = NearReaders()
     /// What was unlinked while a reader might see it, with its epoch; what that costs, and whether there is any.
     let limbo = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
     let limboCost = Atomic<Int>(0)
@@ -90,25 +90,25 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
 
     // MARK: Reading
 
-    /// A copy that was found. Valid until ``leave(_:)``, which must follow soon.
-    struct Hit {
-        let object: UnsafeRawPointer
+    /// A copy that was found. Valid until ``leave(_:line:)``, which must follow soon.
+    package struct Hit {
+        package let object: UnsafeRawPointer
         /// Milliseconds of the monotonic clock.
-        let expires: UInt64
+        package let expires: UInt64
         /// Of the copy's stamp.
-        let clock: UInt64
+        package let clock: UInt64
         /// Nil: the object has been retained instead.
-        let line: NearReaders.Line?
+        package let line: NearReaders.Line?
     }
 
-    /// Finds the copy of a key and keeps it in place until ``leave(_:)``. Nil when there is none that is current.
+    /// Finds the copy of a key and keeps it in place until ``leave(_:line:)``. Nil when there is none that is current.
     /// - Parameters:
     ///   - hash: the key's hash under its cache's secret.
     ///   - cache: equal bytes in two caches are two keys.
     ///   - nowMilliseconds: by a monotonic clock.
     /// - Complexity: O(1), at most 64 probes. No lock, unless writers disturb three looks in a row; no allocation.
     @inline(__always)
-    func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> Hit? {
+    package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> Hit? {
         guard let line = readers.enter() else { return enterByLock(hash, cache, key, nowMilliseconds) }
         let shard = shard(of: hash)
         for _ in 0..<3 {
@@ -146,15 +146,18 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
     }
 
     @inline(__always)
-    func leave(_ hit: Hit) {
-        if let line = hit.line { readers.leave(line) } else { Unmanaged<AnyObject>.fromOpaque(hit.object).release() }
+    package func leave(_ object: UnsafeRawPointer, line: NearReaders.Line?) {
+        if let line { readers.leave(line) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
     }
+
+    /// Takes over a reference to an object outside the store, and releases it once no reader of ``readers`` can see the object.
+    package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
 
     /// The copy of a key, or nil when there is none that is current. For callers that are not in a hurry: it counts references.
     package func object(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> AnyObject? {
         guard let hit = enter(hash: hash, cache: cache, key: key, nowMilliseconds: nowMilliseconds) else { return nil }
         let object = Unmanaged<AnyObject>.fromOpaque(hit.object).retain()
-        leave(hit)
+        leave(hit.object, line: hit.line)
         return object.takeRetainedValue()
     }
 

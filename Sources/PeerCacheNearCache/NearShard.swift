@@ -1,5 +1,4 @@
 internal import PeerCacheCore
-internal import PeerCacheProtocol
 internal import Synchronization
 
 /// One part of the near store: what readers look at, and, in cache lines of their own, a lock and what only its holder touches.

@@ -7,7 +7,7 @@ package struct RedisAddress: Sendable, Hashable {
     package var database = 0
 
     /// - Throws: `.invalidConfiguration`; no message has the password.
-    package init(_ url: String) throws(PeerCacheError) {
+    package init(_ url: String) throws(InvalidRedisURL) {
         guard let colon = url.firstRange(of: "://") else { throw Self.problem("has no scheme") }
         let scheme = url[..<colon.lowerBound].lowercased()
         switch scheme {
@@ -67,14 +67,14 @@ package struct RedisAddress: Sendable, Hashable {
         guard !host.isEmpty, !host.contains(where: \.isWhitespace) else { throw Self.problem("has no host") }
     }
 
-    static let oneServer = "the tier needs the address of one server, or a name or proxy that always leads to the primary"
+    package static let oneServer = "the tier needs the address of one server, or a name or proxy that always leads to the primary"
 
-    private static func problem(_ what: String) -> PeerCacheError {
-        PeerCacheError(.invalidConfiguration, "tier: the URL \(what); write redis://user:password@host:6379/0")
+    private static func problem(_ what: String) -> InvalidRedisURL {
+        InvalidRedisURL(description: "the URL \(what); write redis://user:password@host:6379/0")
     }
 
     /// Without its percent signs.
-    private static func plain(_ text: Substring) throws(PeerCacheError) -> String {
+    private static func plain(_ text: Substring) throws(InvalidRedisURL) -> String {
         var bytes: [UInt8] = [], rest = text.utf8[...]
         while let byte = rest.popFirst() {
             guard byte == UInt8(ascii: "%") else {
@@ -90,4 +90,9 @@ package struct RedisAddress: Sendable, Hashable {
         }
         return String(decoding: bytes, as: UTF8.self)
     }
+}
+
+/// The reason why a URL was rejected. It never includes the password.
+package struct InvalidRedisURL: Error, CustomStringConvertible {
+    package let description: String
 }

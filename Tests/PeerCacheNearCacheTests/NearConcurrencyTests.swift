@@ -1,7 +1,7 @@
 import CAllocationCounter
-import PeerCache
+import PeerCacheNearCache
 import PeerCacheCore
-import PeerCacheTesting
+import PeerCacheTestTools
 import Synchronization
 import Testing
 

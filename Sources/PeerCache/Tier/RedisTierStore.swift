@@ -1,6 +1,7 @@
 package import Logging
 package import NIOCore
 internal import PeerCacheCore
+package import PeerCacheRedisClient
 internal import PeerCacheTransport
 
 /// The tier in a server that speaks the protocol of Redis. Writes have a connection of their own, so that no read waits behind them.

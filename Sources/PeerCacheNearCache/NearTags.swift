@@ -1,11 +1,11 @@
-internal import PeerCacheCore
-internal import PeerCacheStore
+package import PeerCacheCore
+package import PeerCacheStore
 internal import Synchronization
 
 /// The tags of a near-cache entry. A hit checks them against the peer's ``TagRemovalLog``, so a tag removal does not have to find the entries.
 ///
 /// The result of a check is remembered. Only the first hit after a removal takes the lock of the log.
-final class NearTags: Sendable {
+package final class NearTags: Sendable {
     private let tags: ValueTags
     private let cache: CacheIndex
     private let clock: UInt64
@@ -14,7 +14,7 @@ final class NearTags: Sendable {
     private let checkedVersion: Atomic<UInt64>
 
     /// Returns nil if one of the tags has already been removed.
-    init?(_ tags: ValueTags, in cache: CacheIndex, stamp: Stamp, log: TagRemovalLog) {
+    package init?(_ tags: ValueTags, in cache: CacheIndex, stamp: Stamp, log: TagRemovalLog) {
         let version = log.version
         if log.isRemoved(tags, in: cache, clock: stamp.clock) { return nil }
         (self.tags, self.cache, self.clock, self.log) = (tags, cache, stamp.clock, log)
@@ -23,7 +23,7 @@ final class NearTags: Sendable {
 
     /// Whether the entry may still be used.
     @inline(never)
-    func isCurrent() -> Bool {
+    package func isCurrent() -> Bool {
         let version = log.version, checked = TagRemovalLog.Version(rawValue: checkedVersion.load(ordering: .relaxed))
         if version == checked { return true }
         // Completeness is checked last, because the log may discard a matching record during the lookup.

@@ -6,8 +6,8 @@ internal import Foundation
 
 /// How deep in a value an encoder is. Decoders read 511 arrays and maps within each other, so that nobody's bytes exhaust a thread's stack. Encoders
 /// refuse what could not be read again, before they exhaust it themselves.
-struct Nesting {
-    static let containersMax = 511
+package struct Nesting {
+    package static let containersMax = 511
     /// Types that only wrap another value open no array or map, and take their place on the stack.
     private static let levelsPerContainer = 4
 
@@ -28,7 +28,7 @@ struct Nesting {
     func check() throws { if containers >= limit || levels >= Self.levelsPerContainer * limit { throw NestedTooDeep() } }
 
     /// For encoders that do not count: runs the value's `encode(to:)` once more, and writes nothing.
-    static func check(_ value: some Encodable, containersMax: Int = Self.containersMax) throws {
+    package static func check(_ value: some Encodable, containersMax: Int = Self.containersMax) throws {
         try NestingEncoder(nesting: Nesting(containersMax: containersMax)).visit(value)
     }
 }
