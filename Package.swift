@@ -91,13 +91,14 @@ let modules: [Target] = [
         dependencies: sockets + [
             "CLibcrypto", "CServiceRecords", "PeerCacheProtocol", nio("NIOTLS", trait: "TLS"),
             product("NIOSSL", of: "swift-nio-ssl", trait: "TLS"), product("Crypto", of: "swift-crypto", trait: "SwiftCrypto"),
-            product("DequeModule", of: "swift-collections"),
+            product("DequeModule", of: "swift-collections"), tracing,
         ]),
+    .target(name: "PeerCacheAdmin", dependencies: ["PeerCacheTransport", nio("NIOCore"), nio("NIOPosix"), nio("NIOHTTP1")]),
     .target(
         name: "PeerCache",
         dependencies: sockets + [
-            "PeerCacheMessagePack", "PeerCacheNearCache", "PeerCacheRedisClient", "PeerCacheTransport", "CThreadNumber",
-            nio("NIOFoundationEssentialsCompat"), nio("NIOHTTP1"), metrics,
+            "PeerCacheAdmin", "PeerCacheMessagePack", "PeerCacheNearCache", "PeerCacheRedisClient", "PeerCacheTransport", "CThreadNumber",
+            nio("NIOFoundationEssentialsCompat"), metrics,
             lifecycle, configuration, tracing, product("SwiftProtobuf", of: "swift-protobuf", trait: "SwiftProtobuf"),
             .target(name: "CZstd", condition: .when(traits: ["Zstd"])),
         ]),

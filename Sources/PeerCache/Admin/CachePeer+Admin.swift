@@ -1,5 +1,5 @@
 internal import NIOCore
-internal import NIOHTTP1
+internal import PeerCacheAdmin
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTransport
@@ -17,9 +17,8 @@ extension CachePeer {
         guard let settings = core.configuration.admin, await core.configuration.eventLoopGroup.next().perform({}) else {
             return try await body()
         }
-        let site = AdminSite(core: core, transport: { self.transport }, gate: AdminGate(token: settings.token))
-        let server = AdminServer { await site.answer($0) }
-        do { try await server.start(settings, group: core.configuration.eventLoopGroup) } catch {
+        let server = AdminServer(source: PeerAdminSource(peer: self), token: settings.token)
+        do { try await server.start(host: settings.host, port: settings.port, group: core.configuration.eventLoopGroup) } catch {
             throw PeerCacheError(
                 .addressUnavailable,
                 "admin: cannot listen at \(settings.host), port \(settings.port); use a port that no other process has, and an address of this machine",
@@ -31,6 +30,35 @@ extension CachePeer {
         core.metrics.server.withLock { $0 = nil }
         await server.stop()
         try result.get()
+    }
+}
+
+/// Supplies the admin port with the state of a peer.
+private struct PeerAdminSource: AdminDataSource {
+    let peer: CachePeer
+
+    var isReady: Bool { peer.readiness.isReady }
+    var cacheNames: [String] { peer.core.caches.map(\.name) }
+
+    func metrics() -> (contentType: String, body: ByteBuffer) {
+        (MetricsPage.contentType, MetricsPage.text(MetricSource(peer.core, peer.transport)))
+    }
+
+    func clusterStatus() async -> ClusterStatus { await peer.core.metrics.collector.status(peer.core, peer.transport) }
+
+    func keysAreSecret(in cache: String) -> Bool { peer.core.cache(named: cache)?.keysAreSecret == true }
+
+    func report(key: [UInt8], in name: String) async throws(KeyProblem) -> KeyReport {
+        guard let cache = peer.core.caches.first(where: { $0.name == name }) else { throw .unknownCache }
+        let found: KeyExplanation
+        do { found = try await cache.explain(cache.key(key)) } catch {
+            throw KeyProblem(message: (error as? PeerCacheError)?.message ?? "\(error)")
+        }
+        return KeyReport(
+            slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isHeld: found.isHeld,
+            stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy,
+            lastRead: found.lastRead.flatMap { KeyReport.Source(rawValue: $0.rawValue) },
+            lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) })
     }
 }
 

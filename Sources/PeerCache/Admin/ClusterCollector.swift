@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheAdmin
 internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
@@ -84,7 +85,8 @@ final class ClusterCollector: Sendable {
         }
         return ClusterStatus(
             cluster: core.configuration.cluster, me: core.me.description, isObserver: core.isObserver, members: members,
-            silenced: core.configuration.silencedAdvice, memorySetting: core.configuration.names.memory,
+            silenced: Set(core.configuration.silencedAdvice.compactMap { AdviceKind(rawValue: $0.rawValue) }),
+            memorySetting: core.configuration.names.memory,
             observerRedisClients: core.isObserver ? core.metrics.redisPorts.recent : nil)
     }
 }

@@ -1,3 +1,4 @@
+internal import PeerCacheAdmin
 internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheNearCache
@@ -61,10 +62,6 @@ final class RecentFigures: Sendable {
             lost: now.outlook.lostByHalf - (before?.outlook.lostByHalf ?? 0),
             gained: now.outlook.gainedByDouble - (before?.outlook.gainedByDouble ?? 0))
     }
-    /// Ten minutes.
-    static let trendMax = 60
-    /// Of a status: what is longer does not fit a frame beside others.
-    static let cachesMax = 128
 
     /// Every ten seconds.
     func note(_ core: LocalPeer) {
@@ -76,8 +73,8 @@ final class RecentFigures: Sendable {
                 let gained = moment.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
                 state.readTrend.append(gained.reduce(0) { $0 + $1.readCount })
                 state.loadTrend.append(gained.reduce(0) { $0 + $1.loadCount })
-                state.readTrend = state.readTrend.suffix(Self.trendMax)
-                state.loadTrend = state.loadTrend.suffix(Self.trendMax)
+                state.readTrend = state.readTrend.suffix(PeerStatus.trendMax)
+                state.loadTrend = state.loadTrend.suffix(PeerStatus.trendMax)
                 for (index, gained) in gained.enumerated() where gained.loadCount > 0 {
                     state.failing[index] = gained.loadErrorCount == 0 ? nil : state.failing[index] ?? last.nanoseconds
                 }
@@ -133,8 +130,8 @@ final class RecentFigures: Sendable {
                 uselessSeconds: useless[index].map { Int((now.nanoseconds - $0) / 1_000_000_000) })
         }
         let chosen =
-            caches.count <= Self.cachesMax
-            ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(Self.cachesMax))
+            caches.count <= PeerStatus.cachesMax
+            ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
         return PeerStatus(
             id: core.me.description, name: core.configuration.identity.name, zone: core.configuration.identity.zone,
             address: record?.address.description ?? "", seconds: Int((now.nanoseconds - began) / 1_000_000_000),
@@ -144,7 +141,7 @@ final class RecentFigures: Sendable {
             unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: core.voters.silentCount,
             storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: core.near.usage.entries,
             connections: core.directory.all().count, plainConnections: core.directory.plainCount, loadersRunning: core.loaders.count,
-            regions: (core.regions?.links ?? []).map { PeerSnapshot.Region($0, at: core.milliseconds) },
+            regions: (core.regions?.links ?? []).map { PeerStatus.Region($0, at: core.milliseconds) },
             residentBytes: ProcessFigures.resident,
             window: window,
             processor: before.map { (now.processorSeconds - $0.processorSeconds) / window },
@@ -154,7 +151,7 @@ final class RecentFigures: Sendable {
             loadTrend: loadTrend,
             hitsLostByHalf: now.outlook.lostByHalf - (before?.outlook.lostByHalf ?? now.outlook.lostByHalf),
             hitsGainedByDouble: now.outlook.gainedByDouble - (before?.outlook.gainedByDouble ?? now.outlook.gainedByDouble),
-            unconfirmedRemovals: core.pendingRemovals.waiting, settings: PeerStatus.Settings(core),
+            unconfirmedRemovals: core.pendingRemovals.waiting, settings: PeerStatus.Settings(core.configuration),
             redisClients: core.metrics.redisPorts.recent)
     }
 
@@ -218,8 +215,6 @@ private struct CacheTotals: Sendable {
 }
 
 extension PeerStatus.Cache {
-    var readCount: UInt64 { near + own + peer + misses }
-
     /// - Parameters:
     ///   - totals: since the start.
     ///   - failingSeconds: for how long loads have failed, as far as known.
@@ -258,5 +253,22 @@ extension PeerStatus.LoadFailure {
         self.init(
             text: String(text.prefix(Self.textMax)), seconds: seconds,
             staleSeconds: max(0, Int(clamping: options.staleFor.components.seconds) - seconds))
+    }
+}
+
+extension PeerStatus.Region {
+    fileprivate init(_ link: RegionLink, at now: Int64) {
+        let status = link.status(at: now)
+        self.init(name: link.name, isReached: status.isReached, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+    }
+}
+
+extension PeerStatus.Settings {
+    fileprivate init(_ configuration: CachePeerConfiguration) {
+        if case .sharedSecret(let secret, _) = configuration.security?.kind {
+            self.init(hasShortSecret: secret.utf8.count < 22)
+        } else {
+            self.init(hasShortSecret: nil)
+        }
     }
 }

@@ -1,3 +1,4 @@
+internal import PeerCacheAdmin
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
@@ -13,25 +14,6 @@ package struct RedisPortCounters: Sendable {
 
     package init(clients: Int, clientsMax: Int, commands: Int, refusedConnections: Int) {
         (self.clients, self.clientsMax, self.commands, self.refusedConnections) = (clients, clientsMax, commands, refusedConnections)
-    }
-}
-
-extension PeerStatus {
-    /// The activity of a peer's Redis ports, summed over all of them. Rates cover the last minute.
-    struct RedisClients: Codable, Sendable, Hashable {
-        var clients = 0
-        var clientsMax = 0
-        var commandsPerSecond = 0.0
-        /// Connections refused in the last minute.
-        var refusedConnections = 0
-
-        /// Limits another peer's figures, so that sums over the cluster cannot overflow.
-        var bounded: RedisClients {
-            func bounded(_ value: Int) -> Int { min(max(0, value), 1 << 40) }
-            return RedisClients(
-                clients: bounded(clients), clientsMax: bounded(clientsMax), commandsPerSecond: min(max(0, commandsPerSecond), 1e12),
-                refusedConnections: bounded(refusedConnections))
-        }
     }
 }
 

@@ -1,3 +1,4 @@
+internal import PeerCacheAdmin
 internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheNearCache

@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import PeerCacheCore
 
 /// ``Metric/all`` in Prometheus' text format 0.0.4.
 struct MetricsPage {

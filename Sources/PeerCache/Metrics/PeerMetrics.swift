@@ -1,4 +1,5 @@
 internal import CoreMetrics
+internal import PeerCacheAdmin
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTransport

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheTransport
 
 /// The part of a ``LoadBatcher`` that does not depend on the cache's types.
 protocol KeyBatcher: AnyObject, Sendable {

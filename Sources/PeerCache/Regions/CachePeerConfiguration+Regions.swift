@@ -1,10 +1,11 @@
 internal import CoreMetrics
 internal import Logging
+internal import PeerCacheAdmin
 internal import PeerCacheTransport
 
 extension CachePeerConfiguration {
     /// The most regions that a peer tells of its writes.
-    static let otherRegionsMax = 16
+    static let otherRegionsMax = PeerStatus.regionsMax
 
     func validateRegions() throws(PeerCacheError) {
         if otherRegions.isEmpty { return }

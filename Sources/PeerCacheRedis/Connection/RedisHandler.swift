@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import PeerCache
+internal import PeerCacheTransport
 internal import Synchronization
 
 /// One client: reads commands, has them done, and writes the replies in order. All on the connection's event loop. What this process alone can

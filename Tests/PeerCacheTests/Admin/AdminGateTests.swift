@@ -3,6 +3,7 @@ import NIOHTTP1
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 
 @Suite struct AdminGateTests {
     private let token = "0123456789abcdef-secret"

@@ -2,6 +2,7 @@ import Foundation
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 
 /// What the pages say of each state. `PEERCACHE_PAGES=FOLDER` writes them there, to be looked at in a browser.
 @Suite struct AdminPageTests {
@@ -29,16 +30,12 @@ import Testing
         return text
     }
 
-    private static func found(_ fixture: ClusterFixture) -> KeyExplanation {
+    private static func found(_ fixture: ClusterFixture) -> KeyReport {
         let ids = fixture.status.members.map(\.id)
-        var found = KeyExplanation(
-            slot: 12_021, owner: ids.last, isOwnedHere: false, replicas: Array(ids.suffix(2).reversed()), isHeld: true, hasNearCopy: true)
-        (found.answeredBy, found.stamp, found.ageMilliseconds, found.ttlLeftMilliseconds) = (
-            ids.last, "1798000000000.2@ab12cd34", 48_211, 251_789
-        )
-        found.lastRead = .peer
-        found.lastEvent = KeyEvent(loss: nil, millisecondsAgo: 48_211, peer: ids.last)
-        return found
+        return KeyReport(
+            slot: 12_021, owner: ids.last, replicas: Array(ids.suffix(2).reversed()), answeredBy: ids.last, isHeld: true,
+            stamp: "1798000000000.2@ab12cd34", ttlLeftMilliseconds: 251_789, hasNearCopy: true, lastRead: .peer,
+            lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last))
     }
 
     @Test(arguments: [
@@ -227,6 +224,8 @@ import Testing
         #expect(TypedKey(form: .text, key: "é").bytes == [0xC3, 0xA9])
         #expect(TypedKey(form: .integer, key: " -2 ").bytes == (-2).keyBytes)
         #expect(TypedKey(form: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
+        let uuid = UUID()
+        #expect(TypedKey(form: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
         #expect(TypedKey(form: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
         for wrong in ["0xf", "+f", "zz", "é1"] { #expect(TypedKey(form: .hexadecimal, key: wrong).bytes == nil) }
         #expect(TypedKey(form: .integer, key: "1.5").bytes == nil && TypedKey(form: .uuid, key: "1").bytes == nil)

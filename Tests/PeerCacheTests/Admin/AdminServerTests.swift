@@ -6,6 +6,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 
 /// The port as callers meet it.
 @Suite(.timeLimit(.minutes(2))) struct AdminServerTests {

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 
 /// Each advice is given for figures that call for it, names its remedy, and can be silenced.
 @Suite struct AdviceTests {
@@ -19,6 +20,10 @@ import Testing
     }
 
     private static let costs = PeerStatus.Cache.Costs(readSeconds: 1, loadSeconds: 100)
+
+    @Test func everyKindOfAdviceCanBeSilenced() {
+        #expect(AdviceKind.allCases.map(\.rawValue) == CachePeerConfiguration.Advice.allCases.map(\.rawValue))
+    }
 
     @Test func nothingIsSaidOfAClusterThatIsWell() {
         #expect(status { $0.caches[0].costs = Self.costs }.findings.map(\.level) == [.good])

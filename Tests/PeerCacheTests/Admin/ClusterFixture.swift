@@ -4,6 +4,7 @@ import PeerCacheProtocol
 import PeerCacheTesting
 
 @testable import PeerCache
+@testable import PeerCacheAdmin
 
 /// Clusters as the admin pages may have to show them.
 enum ClusterFixture: String, CaseIterable, Sendable {

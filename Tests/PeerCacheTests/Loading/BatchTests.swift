@@ -1,5 +1,6 @@
 import PeerCacheCore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache

@@ -1,6 +1,7 @@
 import Foundation
 import MetricsTestKit
 import NIOCore
+import PeerCacheCore
 import Testing
 import WireSamples
 

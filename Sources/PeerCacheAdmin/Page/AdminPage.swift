@@ -1,3 +1,4 @@
+internal import PeerCacheCore
 internal import PeerCacheMembership
 
 /// Makes the admin pages of what the cluster told. Pure: no clock but `now`.

@@ -1,19 +1,19 @@
 internal import PeerCacheMembership
 
 /// What an operator should know first.
-struct Finding: Sendable, Hashable {
+package struct Finding: Sendable, Hashable {
     /// `advice` is for when there is time; `moving` ends by itself; `wrong` needs a person.
     enum Level: Int, Comparable, Sendable {
         case good, advice, moving, wrong
         static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
     }
     var level: Level
-    var title: String
-    var detail: String
+    package var title: String
+    package var detail: String
     /// What is to be done, or that nothing is; empty where all is well.
-    var toDo: String
+    package var toDo: String
     /// What it is silenced with.
-    var advice: CachePeerConfiguration.Advice?
+    package var advice: AdviceKind?
 
     static func good(_ title: String, _ detail: String) -> Finding { Finding(level: .good, title: title, detail: detail, toDo: "") }
 
@@ -25,7 +25,7 @@ struct Finding: Sendable, Hashable {
         Finding(level: .wrong, title: title, detail: detail, toDo: toDo)
     }
 
-    static func advice(_ advice: CachePeerConfiguration.Advice, _ title: String, _ detail: String, toDo: String) -> Finding {
+    static func advice(_ advice: AdviceKind, _ title: String, _ detail: String, toDo: String) -> Finding {
         Finding(level: .advice, title: title, detail: detail, toDo: toDo, advice: advice)
     }
 }

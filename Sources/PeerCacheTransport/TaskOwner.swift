@@ -45,12 +45,12 @@ package final class TaskOwner: Sendable {
         }
     }
 
-    func cancel(_ id: UInt64) { state.withLock { $0.tasks[id] }?.cancel() }
+    package func cancel(_ id: UInt64) { state.withLock { $0.tasks[id] }?.cancel() }
 
-    var isStopped: Bool { state.withLock { $0.isStopped } }
+    package var isStopped: Bool { state.withLock { $0.isStopped } }
 
     /// Tasks that run.
-    var count: Int { state.withLock { $0.tasks.count } }
+    package var count: Int { state.withLock { $0.tasks.count } }
 
     /// Cancels all and waits for none.
     package func stop() {

@@ -1,39 +1,56 @@
-internal import PeerCacheMembership
+internal import PeerCacheCore
+package import PeerCacheMembership
 
 /// What the admin pages show: every member, and what it tells of itself.
-struct ClusterStatus: Sendable {
-    struct Member: Sendable {
-        var id: String
-        var name: String
-        var address: String
-        var zone: String
-        var status: MemberStatus
-        var cause: DeathCause?
+package struct ClusterStatus: Sendable {
+    package struct Member: Sendable {
+        package var id: String
+        package var name: String
+        package var address: String
+        package var zone: String
+        package var status: MemberStatus
+        package var cause: DeathCause?
         /// Of one that has left or is dead: for how long.
-        var goneSeconds: Int?
+        package var goneSeconds: Int?
         /// Since its start, as far as it is known.
-        var seconds: Int?
-        var ownedSlots: Int
+        package var seconds: Int?
+        package var ownedSlots: Int
         /// What it tells of itself; nil: it did not answer, or is gone.
-        var told: PeerStatus?
+        package var told: PeerStatus?
+
+        package init(
+            id: String, name: String, address: String, zone: String, status: MemberStatus, cause: DeathCause? = nil,
+            goneSeconds: Int? = nil, seconds: Int? = nil, ownedSlots: Int, told: PeerStatus? = nil
+        ) {
+            (self.id, self.name, self.address, self.zone, self.status, self.cause) = (id, name, address, zone, status, cause)
+            (self.goneSeconds, self.seconds, self.ownedSlots, self.told) = (goneSeconds, seconds, ownedSlots, told)
+        }
 
         /// What people call it.
         var title: String { name.isEmpty ? address : name }
     }
-    var cluster: String
+    package var cluster: String
     /// Whose page it is.
-    var me: String
-    var isObserver = false
+    package var me: String
+    package var isObserver = false
     /// Those present, and those that have gone within the last ten minutes.
-    var members: [Member]
+    package var members: [Member]
     /// Advice that this peer's configuration does not want.
-    var silenced: Set<CachePeerConfiguration.Advice> = []
+    package var silenced: Set<AdviceKind> = []
     /// How findings refer to the memory limit: as a property, or as an option of a node.
-    var memorySetting = CachePeerConfiguration.Names().memory
+    package var memorySetting = "`memory`"
     /// The Redis clients of this process if it is an observer, which is not among the ``members``.
-    var observerRedisClients: PeerStatus.RedisClients?
+    package var observerRedisClients: PeerStatus.RedisClients?
 
-    static let goneSecondsMax = 600
+    package init(
+        cluster: String, me: String, isObserver: Bool = false, members: [Member], silenced: Set<AdviceKind> = [],
+        memorySetting: String = "`memory`", observerRedisClients: PeerStatus.RedisClients? = nil
+    ) {
+        (self.cluster, self.me, self.isObserver, self.members, self.silenced) = (cluster, me, isObserver, members, silenced)
+        (self.memorySetting, self.observerRedisClients) = (memorySetting, observerRedisClients)
+    }
+
+    package static let goneSecondsMax = 600
 
     var present: [Member] { members.filter(\.status.isPresent) }
     var told: [PeerStatus] { members.compactMap(\.told) }

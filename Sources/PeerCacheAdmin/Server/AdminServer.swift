@@ -1,11 +1,11 @@
-internal import NIOCore
+package import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
 /// Listens at the admin port: HTTP/1.1, one request a connection, few of them, short ones, and no time for slow callers.
-final class AdminServer: Sendable {
+package final class AdminServer: Sendable {
     /// Answers a request. Not on an event loop: those have callers who wait for values.
     typealias Respond = @Sendable (AdminRequest) async -> AdminResponse
 
@@ -29,12 +29,16 @@ final class AdminServer: Sendable {
     /// Not the peer's: a probe is answered, however much the peer has to do. More than there are connections, as a caller may leave before its answer.
     private let tasks = TaskOwner(countMax: 16 * connectionsMax)
 
-    init(respond: @escaping Respond) { self.respond = respond }
+    /// - Parameter token: The token that requests must present, except for the probes.
+    package init(source: any AdminDataSource, token: String?) {
+        let site = AdminSite(source: source, gate: AdminGate(token: token))
+        respond = { await site.answer($0) }
+    }
 
     /// The port listened at; nil: none.
-    var port: Int? { state.withLock { $0.listener }?.localAddress?.port }
+    package var port: Int? { state.withLock { $0.listener }?.localAddress?.port }
 
-    func start(_ settings: CachePeerConfiguration.Admin, group: any EventLoopGroup) async throws {
+    package func start(host: String, port: Int, group: any EventLoopGroup) async throws {
         let listener = try await ServerBootstrap(group: group)
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -54,7 +58,7 @@ final class AdminServer: Sendable {
                     try pipeline.addHandler(AdminHandler(server: self))
                 }
             }
-            .bind(host: settings.host, port: settings.port).get()
+            .bind(host: host, port: port).get()
         let isStopped = state.withLock { state in
             state.listener = listener
             return state.isStopped
@@ -99,7 +103,7 @@ final class AdminServer: Sendable {
     fileprivate func hasSent(to channel: any Channel) { state.withLock { _ = $0.answering.remove(ObjectIdentifier(channel)) } }
 
     /// Closes everything. When it returns, another server may have the port.
-    func stop() async {
+    package func stop() async {
         let (listener, connections) = state.withLock { state in
             state.isStopped = true
             defer { state.listener = nil }

@@ -5,8 +5,7 @@ internal import PeerCacheTransport
 
 /// What the admin port answers.
 struct AdminSite: Sendable {
-    let core: LocalPeer
-    let transport: @Sendable () -> PeerTransport
+    let source: any AdminDataSource
     let gate: AdminGate
 
     func answer(_ request: AdminRequest) async -> AdminResponse {
@@ -14,14 +13,15 @@ struct AdminSite: Sendable {
         // Whoever probes has no token, and learns no more than the status.
         if isReading, request.path == "/healthz" { return .text(.ok, "ok") }
         if isReading, request.path == "/readyz" {
-            return PeerReadiness(core, transport()).isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready")
+            return source.isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready")
         }
         if let refusal = gate.refusal(of: request) { return refusal }
         guard isReading || (request.method == .POST && request.path == "/key") else {
             return .text(.methodNotAllowed, "Use GET.", headers: [("Allow", request.path == "/key" ? "GET, HEAD, POST" : "GET, HEAD")])
         }
         if request.path == "/metrics" {
-            return AdminResponse(.ok, type: MetricsPage.contentType, body: MetricsPage.text(MetricSource(core, transport())))
+            let metrics = source.metrics()
+            return AdminResponse(.ok, type: metrics.contentType, body: metrics.body)
         }
         return await page(request)
     }
@@ -30,7 +30,7 @@ struct AdminSite: Sendable {
         let parts = request.path.split(separator: "/", omittingEmptySubsequences: true).map(String.init)
         let isKnown = parts.isEmpty || parts == ["key"] || (parts.count == 2 && ["peers", "caches"].contains(parts[0]))
         guard isKnown else { return .text(.notFound, "There are /, /key, /metrics, /healthz and /readyz.") }
-        let status = await core.metrics.collector.status(core, transport())
+        let status = await source.clusterStatus()
         let page = AdminPage(status, now: Self.time)
         switch parts.first {
         case nil: return respond(page, "\(status.cluster) – PeerCache", "/", page.overview)
@@ -47,31 +47,27 @@ struct AdminSite: Sendable {
     }
 
     private func key(_ request: AdminRequest, _ page: AdminPage) async -> AdminResponse {
-        let names = core.caches.map(\.name).sorted()
-        var typed = TypedKey(), answer: Result<KeyExplanation, KeyProblem>?
+        let names = source.cacheNames.sorted()
+        var typed = TypedKey(), answer: Result<KeyReport, KeyProblem>?
         if request.method == .POST {
             let form = request.form
             typed = TypedKey(
                 cache: form["cache"] ?? "", form: form["form"].flatMap(TypedKey.Form.init) ?? .text, key: form["key"] ?? "")
             answer = await explain(typed)
-            if core.cache(named: typed.cache)?.keysAreSecret == true { typed.key = "" }
+            if source.keysAreSecret(in: typed.cache) { typed.key = "" }
         }
         return respond(page, "Find a key", "/key", page.key(typed, caches: names, answer), refreshes: false)
     }
 
-    private func explain(_ typed: TypedKey) async -> Result<KeyExplanation, KeyProblem> {
-        guard let cache = core.caches.first(where: { $0.name == typed.cache }) else {
-            return .failure(KeyProblem(message: "This peer has no cache of that name."))
-        }
+    private func explain(_ typed: TypedKey) async -> Result<KeyReport, KeyProblem> {
+        guard source.cacheNames.contains(typed.cache) else { return .failure(.unknownCache) }
         guard let bytes = typed.bytes else {
             return .failure(KeyProblem(message: "That is no key of the form \"\(typed.form.rawValue)\"."))
         }
         guard bytes.count <= WireLimits.keyBytesMax else {
             return .failure(KeyProblem(message: "Keys have at most \(WireLimits.keyBytesMax) bytes."))
         }
-        do { return .success(try await cache.explain(cache.key(bytes))) } catch {
-            return .failure(KeyProblem(message: (error as? PeerCacheError)?.message ?? "\(error)"))
-        }
+        do { return .success(try await source.report(key: bytes, in: typed.cache)) } catch { return .failure(error) }
     }
 
     private func respond(

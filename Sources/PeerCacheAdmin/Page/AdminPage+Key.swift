@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -18,15 +19,15 @@ struct TypedKey: Sendable, Hashable {
     var form = Form.text
     var key = ""
 
-    /// Nil: it is not of that form.
+    /// The bytes that `CacheKey` would produce for the key, or nil if the text is not of the selected form.
     var bytes: [UInt8]? {
         switch form {
         case .text: return Array(key.utf8)
         case .integer:
             let digits = key.filter { !$0.isWhitespace }
             // Above the highest `Int` it can only be a `UInt64`.
-            return Int(digits)?.keyBytes ?? UInt64(digits)?.keyBytes
-        case .uuid: return UUID(uuidString: key.filter { !$0.isWhitespace })?.keyBytes
+            return (Int64(digits).map(UInt64.init(bitPattern:)) ?? UInt64(digits)).map { withUnsafeBytes(of: $0.bigEndian, Array.init) }
+        case .uuid: return UUID(uuidString: key.filter { !$0.isWhitespace }).map { withUnsafeBytes(of: $0.uuid, Array.init) }
         case .hexadecimal:
             var digits = Array(key.utf8.filter { $0 != 0x20 })
             if digits.starts(with: Array("0x".utf8)) { digits.removeFirst(2) }
@@ -40,7 +41,7 @@ struct TypedKey: Sendable, Hashable {
 
 extension AdminPage {
     /// Asks for a key, and tells what was found out about the last one.
-    func key(_ typed: TypedKey, caches names: [String], _ answer: Result<KeyExplanation, KeyProblem>?) -> HTML {
+    func key(_ typed: TypedKey, caches names: [String], _ answer: Result<KeyReport, KeyProblem>?) -> HTML {
         let options = names.map { "<option\($0 == typed.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
         let forms = TypedKey.Form.allCases.map { "<option\($0 == typed.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML }
         let result: HTML =
@@ -58,7 +59,7 @@ extension AdminPage {
             """
     }
 
-    private func explanation(_ found: KeyExplanation, _ typed: TypedKey) -> HTML {
+    private func explanation(_ found: KeyReport, _ typed: TypedKey) -> HTML {
         func peer(_ id: String) -> HTML {
             let title = status.members.first { $0.id == id }?.title ?? id
             return "<a href=\"/peers/\(id)\">\(HTML.name(title))</a>\(id == status.me ? " (this peer)" : HTML.none)"
@@ -90,7 +91,7 @@ extension AdminPage {
 }
 
 extension AdminPage {
-    private func words(_ event: KeyEvent, _ peer: (String) -> HTML) -> HTML {
+    private func words(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
         let what: HTML =
             switch event.loss {
             case nil: .none
@@ -110,10 +111,7 @@ extension AdminPage {
     }
 }
 
-/// Why nothing can be said about a key.
-struct KeyProblem: Error, Sendable { let message: String }
-
-extension ReadSource {
+extension KeyReport.Source {
     fileprivate var words: String {
         switch self {
         case .near: "a near copy"

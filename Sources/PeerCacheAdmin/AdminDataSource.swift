@@ -1,0 +1,64 @@
+package import NIOCore
+package import PeerCacheProtocol
+
+/// Everything that the admin port knows about a peer.
+///
+/// This module serves the admin port: the probes, the metrics, and pages that are rendered from a ``ClusterStatus``. It cannot reach a peer
+/// except through this protocol, which `PeerCache` implements.
+package protocol AdminDataSource: Sendable {
+    var isReady: Bool { get }
+    var cacheNames: [String] { get }
+
+    /// Returns the metrics in the Prometheus text format.
+    func metrics() -> (contentType: String, body: ByteBuffer)
+    /// Collects the status of all members.
+    func clusterStatus() async -> ClusterStatus
+    /// Returns whether the keys of a cache must not appear on a page.
+    func keysAreSecret(in cache: String) -> Bool
+    /// Looks a key up without loading it.
+    func report(key: [UInt8], in cache: String) async throws(KeyProblem) -> KeyReport
+}
+
+/// What the key page shows. The properties are those of the public `KeyExplanation`.
+package struct KeyReport: Sendable {
+    package enum Source: String, Sendable, CaseIterable { case near, own, peer, fallback, loaded, absent }
+
+    package struct Event: Sendable {
+        package var loss: WireMiss?
+        package var millisecondsAgo: Int64?
+        package var peer: String?
+
+        package init(loss: WireMiss? = nil, millisecondsAgo: Int64? = nil, peer: String? = nil) {
+            (self.loss, self.millisecondsAgo, self.peer) = (loss, millisecondsAgo, peer)
+        }
+    }
+
+    package var slot: Int
+    package var owner: String?
+    package var replicas: [String]
+    package var answeredBy: String?
+    package var isHeld: Bool
+    package var stamp: String?
+    package var ttlLeftMilliseconds: Int64?
+    package var hasNearCopy: Bool
+    package var lastRead: Source?
+    package var lastEvent: Event?
+
+    package init(
+        slot: Int, owner: String? = nil, replicas: [String], answeredBy: String? = nil, isHeld: Bool, stamp: String? = nil,
+        ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: Source? = nil, lastEvent: Event? = nil
+    ) {
+        (self.slot, self.owner, self.replicas, self.answeredBy, self.isHeld) = (slot, owner, replicas, answeredBy, isHeld)
+        (self.stamp, self.ttlLeftMilliseconds, self.hasNearCopy, self.lastRead) = (stamp, ttlLeftMilliseconds, hasNearCopy, lastRead)
+        self.lastEvent = lastEvent
+    }
+}
+
+/// The reason why a key could not be looked up.
+package struct KeyProblem: Error, Sendable {
+    let message: String
+
+    package init(message: String) { self.message = message }
+
+    package static let unknownCache = KeyProblem(message: "This peer has no cache of that name.")
+}

@@ -1,0 +1,228 @@
+/// What a peer tells the admin pages of others about itself. As JSON on the wire: fields are added, never renamed, and what is added is optional.
+package struct PeerStatus: Codable, Sendable {
+    package var id: String
+    package var name: String
+    package var zone: String
+    package var address: String
+    /// Since it began to run.
+    package var seconds: Int
+    /// What stands against its readiness; empty: nothing.
+    package var reasons: [String]
+    /// Digest of its member list, in hexadecimal, and for how long it has been that.
+    package var digest: String
+    package var digestSeconds: Int
+    package var ownedSlots: Int
+    /// Slots to be gathered, kept for their new owner, with a copy that missed a write, and without a vote.
+    package var unsettled: Int
+    package var owed: Int
+    package var dirty: Int
+    package var silent: Int
+    package var storeBytes: Int
+    package var storeLimit: Int
+    package var entries: Int
+    package var nearEntries: Int
+    package var connections: Int
+    /// Of those and of observers': not encrypted. Nil: not told.
+    package var plainConnections: Int?
+    package var loadersRunning: Int
+    /// Nil: not told.
+    package var regions: [Region]?
+    package var residentBytes: Int?
+    /// What follows is about so many seconds, a minute unless the peer is younger.
+    package var window: Double
+    /// Of a core.
+    package var processor: Double?
+    /// In milliseconds: 99 of 100 new tasks waited no longer for an event loop.
+    package var loopDelay: Double?
+    package var evictions: UInt64
+    package var caches: [Cache]
+    /// Caches that are not in the list for want of room: those least used.
+    package var cachesLeftOut: Int
+    package var hotKeys: [HotKey]
+    /// Reads and loads in each of the last periods of ten seconds, oldest first.
+    package var readTrend: [UInt64]
+    package var loadTrend: [UInt64]
+    /// Reads that hit and would not have with half the memory; that missed and would have hit with double. Nil, here and below: not told.
+    package var hitsLostByHalf: Double?
+    package var hitsGainedByDouble: Double?
+    /// Invalidated keys and tags that no owner has confirmed yet.
+    package var unconfirmedRemovals: Int?
+    package var settings: Settings?
+    /// Nil if the peer has no Redis port.
+    package var redisClients: RedisClients?
+
+    package init(
+        id: String, name: String, zone: String, address: String, seconds: Int, reasons: [String], digest: String, digestSeconds: Int,
+        ownedSlots: Int, unsettled: Int, owed: Int, dirty: Int, silent: Int, storeBytes: Int, storeLimit: Int, entries: Int,
+        nearEntries: Int, connections: Int, plainConnections: Int? = nil, loadersRunning: Int, regions: [Region]? = nil,
+        residentBytes: Int? = nil, window: Double, processor: Double? = nil, loopDelay: Double? = nil, evictions: UInt64, caches: [Cache],
+        cachesLeftOut: Int, hotKeys: [HotKey], readTrend: [UInt64], loadTrend: [UInt64], hitsLostByHalf: Double? = nil,
+        hitsGainedByDouble: Double? = nil, unconfirmedRemovals: Int? = nil, settings: Settings? = nil, redisClients: RedisClients? = nil
+    ) {
+        (self.id, self.name, self.zone, self.address, self.seconds, self.reasons) = (id, name, zone, address, seconds, reasons)
+        (self.digest, self.digestSeconds, self.ownedSlots, self.unsettled, self.owed) = (digest, digestSeconds, ownedSlots, unsettled, owed)
+        (self.dirty, self.silent, self.storeBytes, self.storeLimit, self.entries) = (dirty, silent, storeBytes, storeLimit, entries)
+        (self.nearEntries, self.connections, self.plainConnections) = (nearEntries, connections, plainConnections)
+        (self.loadersRunning, self.regions, self.residentBytes, self.window) = (loadersRunning, regions, residentBytes, window)
+        (self.processor, self.loopDelay, self.evictions, self.caches) = (processor, loopDelay, evictions, caches)
+        (self.cachesLeftOut, self.hotKeys, self.readTrend, self.loadTrend) = (cachesLeftOut, hotKeys, readTrend, loadTrend)
+        (self.hitsLostByHalf, self.hitsGainedByDouble, self.unconfirmedRemovals) = (hitsLostByHalf, hitsGainedByDouble, unconfirmedRemovals)
+        (self.settings, self.redisClients) = (settings, redisClients)
+    }
+
+    /// One cache: what it did in the last minute, and what it holds.
+    package struct Cache: Codable, Sendable {
+        package var name: String
+        package var isStrict: Bool
+        package var copies: Int
+        /// Reads by who answered, and those that no copy answered.
+        package var near: UInt64
+        package var own: UInt64
+        package var peer: UInt64
+        package var misses: UInt64
+        package var loads: UInt64
+        package var loadErrors: UInt64
+        package var refused: UInt64
+        package var writes: UInt64
+        /// Durations of reads that no near copy answered, and of loader calls: counts of ``DurationBuckets/calls`` and ``DurationBuckets/loads``.
+        package var reads: [UInt64]
+        package var loaders: [UInt64]
+        package var entries: Int
+        package var bytes: Int
+        /// Entries dropped for room. Nil here and below: not told.
+        package var evictions: UInt64?
+        /// What is dropped is lost: there is no loader, and the keys are those of sessions, or writes wait for a second holder.
+        package var isIrreplaceable: Bool?
+        package var keysAreSecret: Bool?
+        /// Loads fail now.
+        package var failure: LoadFailure?
+        package var costs: Costs?
+        /// Whether the peer has a loader for this cache, or has run a caller's loader.
+        package var hasLoader: Bool?
+
+        package init(
+            name: String, isStrict: Bool, copies: Int, near: UInt64, own: UInt64, peer: UInt64, misses: UInt64, loads: UInt64,
+            loadErrors: UInt64, refused: UInt64, writes: UInt64, reads: [UInt64], loaders: [UInt64], entries: Int, bytes: Int,
+            evictions: UInt64? = nil, isIrreplaceable: Bool? = nil, keysAreSecret: Bool? = nil, failure: LoadFailure? = nil,
+            costs: Costs? = nil, hasLoader: Bool? = nil
+        ) {
+            (self.name, self.isStrict, self.copies, self.near, self.own, self.peer) = (name, isStrict, copies, near, own, peer)
+            (self.misses, self.loads, self.loadErrors, self.refused, self.writes) = (misses, loads, loadErrors, refused, writes)
+            (self.reads, self.loaders, self.entries, self.bytes, self.evictions) = (reads, loaders, entries, bytes, evictions)
+            (self.isIrreplaceable, self.keysAreSecret, self.failure, self.costs) = (isIrreplaceable, keysAreSecret, failure, costs)
+            self.hasLoader = hasLoader
+        }
+    }
+
+    /// Loads of a cache that fail.
+    package struct LoadFailure: Codable, Sendable, Hashable {
+        /// Of the last error, cut to 200 characters.
+        package var text: String
+        /// Since the first of these failures.
+        package var seconds: Int
+        /// So long expired values stand in for the loader, for all keys; 0: no longer, or never.
+        package var staleSeconds: Int
+
+        package init(text: String, seconds: Int, staleSeconds: Int) {
+            (self.text, self.seconds, self.staleSeconds) = (text, seconds, staleSeconds)
+        }
+
+        package static let textMax = 200
+    }
+
+    /// Another region, to which the peer reports its writes. The fields are those of the public `PeerSnapshot.Region`.
+    package struct Region: Codable, Sendable {
+        package var name: String
+        package var isReached: Bool
+        package var behindMilliseconds: Int64
+        package var keysWaiting: Int
+
+        package init(name: String, isReached: Bool, behindMilliseconds: Int64, keysWaiting: Int) {
+            (self.name, self.isReached, self.behindMilliseconds, self.keysWaiting) = (name, isReached, behindMilliseconds, keysWaiting)
+        }
+    }
+
+    /// The activity of a peer's Redis ports, summed over all of them. Rates cover the last minute.
+    package struct RedisClients: Codable, Sendable, Hashable {
+        package var clients = 0
+        package var clientsMax = 0
+        package var commandsPerSecond = 0.0
+        /// Connections refused in the last minute.
+        package var refusedConnections = 0
+
+        package init(clients: Int = 0, clientsMax: Int = 0, commandsPerSecond: Double = 0.0, refusedConnections: Int = 0) {
+            (self.clients, self.clientsMax, self.commandsPerSecond) = (clients, clientsMax, commandsPerSecond)
+            self.refusedConnections = refusedConnections
+        }
+
+        /// Limits another peer's figures, so that sums over the cluster cannot overflow.
+        var bounded: RedisClients {
+            func bounded(_ value: Int) -> Int { min(max(0, value), 1 << 40) }
+            return RedisClients(
+                clients: bounded(clients), clientsMax: bounded(clientsMax), commandsPerSecond: min(max(0, commandsPerSecond), 1e12),
+                refusedConnections: bounded(refusedConnections))
+        }
+    }
+
+    /// A key that is read often.
+    package struct HotKey: Codable, Sendable, Hashable {
+        package var cache: String
+        /// As text, cut to 64 characters.
+        package var key: String
+        /// Of this peer's reads, as far as sampled; they have all of the cache's near hits in them.
+        package var share: Double
+        package var readsPerSecond: Double
+
+        package init(cache: String, key: String, share: Double, readsPerSecond: Double) {
+            (self.cache, self.key, self.share, self.readsPerSecond) = (cache, key, share, readsPerSecond)
+        }
+    }
+}
+
+extension PeerStatus {
+    /// The number of periods in a trend, which covers ten minutes.
+    package static let trendMax = 60
+    /// The most caches in a status. More would not fit into a frame.
+    package static let cachesMax = 128
+    package static let regionsMax = 16
+
+    /// What another peer says, with figures that can be added up over a thousand peers and their caches without overflowing, whoever it is.
+    package var bounded: PeerStatus {
+        var status = self
+        for path in [
+            \.seconds, \.digestSeconds, \.ownedSlots, \.unsettled, \.owed, \.dirty, \.silent, \.storeBytes, \.storeLimit, \.entries,
+            \.nearEntries,
+            \.connections, \.loadersRunning, \.cachesLeftOut,
+        ] as [WritableKeyPath<PeerStatus, Int>] { status[keyPath: path] = Self.bounded(status[keyPath: path]) }
+        status.plainConnections = plainConnections.map(Self.bounded)
+        status.regions = regions.map { Array($0.prefix(Self.regionsMax)) }
+        status.window = max(1, window)
+        status.evictions = Self.bounded(evictions)
+        status.readTrend = readTrend.suffix(Self.trendMax).map(Self.bounded)
+        status.loadTrend = loadTrend.suffix(Self.trendMax).map(Self.bounded)
+        status.hotKeys = Array(hotKeys.prefix(20))
+        status.redisClients = redisClients?.bounded
+        status.hitsLostByHalf = hitsLostByHalf.map { min(max(0, $0), 1e12) }
+        status.hitsGainedByDouble = hitsGainedByDouble.map { min(max(0, $0), 1e12) }
+        status.caches = caches.prefix(Self.cachesMax).map { cache in
+            var cache = cache
+            for path in [
+                \.near, \.own, \.peer, \.misses, \.loads, \.loadErrors, \.refused, \.writes,
+            ] as [WritableKeyPath<Cache, UInt64>] { cache[keyPath: path] = Self.bounded(cache[keyPath: path]) }
+            cache.reads = cache.reads.map(Self.bounded)
+            cache.loaders = cache.loaders.map(Self.bounded)
+            (cache.entries, cache.bytes) = (Self.bounded(cache.entries), Self.bounded(cache.bytes))
+            cache.evictions = cache.evictions.map(Self.bounded)
+            cache.costs = cache.costs.map { $0.bounded }
+            cache.failure = cache.failure.map {
+                LoadFailure(
+                    text: String($0.text.prefix(LoadFailure.textMax)), seconds: Self.bounded($0.seconds),
+                    staleSeconds: Self.bounded($0.staleSeconds))
+            }
+            return cache
+        }
+        return status
+    }
+
+    private static func bounded<Number: FixedWidthInteger>(_ value: Number) -> Number { min(max(0, value), 1 << 40) }
+}
