@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
 /// The placement as the benchmarks drive it. Not API: made for the package `Benchmarks`, changes without notice.

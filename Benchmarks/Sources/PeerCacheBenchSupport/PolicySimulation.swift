@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// Replays requests against an eviction policy alone, without values: what hit ratios are measured with.
 public final class PolicySimulation {

@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheStore
 
 /// The byte store as the benchmarks drive it. Not API: made for the package `Benchmarks`, changes without notice.
 ///

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 internal import SharedSimulation
 
 /// Processes that are killed (kill -9), and what only looks like it.

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 internal import PeerCacheTestTools
 internal import SharedSimulation
 

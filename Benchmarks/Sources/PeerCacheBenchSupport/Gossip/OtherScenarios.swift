@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 internal import SharedSimulation
 
 /// Joins, leaves and large clusters: profile P on streams without loss.

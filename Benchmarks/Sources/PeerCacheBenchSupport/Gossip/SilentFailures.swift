@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheMembership
 internal import SharedSimulation
 
 /// The host or the network of a peer is gone.

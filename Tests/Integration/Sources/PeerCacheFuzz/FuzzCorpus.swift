@@ -1,5 +1,4 @@
 import Foundation
-import PeerCacheCore
 import PeerCacheTestTools
 import SharedWireSamples
 

@@ -1,5 +1,4 @@
 import Foundation
-import PeerCacheCore
 import SharedWireSamples
 
 private let fixedTarget: FuzzTarget? = {

@@ -1,5 +1,6 @@
 import NIOCore
-import PeerCacheCore
+internal import PeerCacheMembership
+internal import PeerCacheProtocol
 import PeerCacheTransport
 import SharedWireSamples
 

@@ -1,4 +1,5 @@
 import PeerCacheCore
+internal import PeerCacheMembership
 import SharedWireSamples
 
 /// A membership machine that hears decoded messages and evidence in any order: its bounds and its own record hold.

@@ -1,4 +1,6 @@
 import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
 
 /// A peer that hears what others say of slots: claims, seals, pages, digests and their answers, valid ones and changed ones, in any order.
 /// Nothing traps, memory and what is asked stay bounded, and no floor rises above what may be believed.

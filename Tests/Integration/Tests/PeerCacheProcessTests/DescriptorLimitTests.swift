@@ -1,6 +1,7 @@
 #if os(Linux)
 import Foundation
 import NIOCore
+import PeerCacheRedisClient
 import Testing
 
 @testable import PeerCache

@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import NIOPosix
+import PeerCacheRedisClient
 import Testing
 
 @testable import PeerCache

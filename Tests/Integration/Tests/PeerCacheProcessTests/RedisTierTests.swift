@@ -3,6 +3,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import PeerCacheCore
+import PeerCacheRedisClient
 import PeerCacheTesting
 import Testing
 

@@ -1,4 +1,5 @@
 import Foundation
+import PeerCacheRedisClient
 import SharedWireSamples
 import Testing
 
