@@ -3,6 +3,7 @@ import ArgumentParser
 import Foundation
 import Logging
 import PeerCacheCore
+import PeerCacheMembership
 import Testing
 
 @testable import PeerCache

@@ -1,6 +1,7 @@
 import NIOCore
 import NIOEmbedded
 import PeerCache
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCacheRedis

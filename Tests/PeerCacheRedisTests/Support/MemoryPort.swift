@@ -2,6 +2,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 import PeerCacheCore
+import PeerCacheTransport
 import Synchronization
 
 @testable import PeerCacheRedis

@@ -1,4 +1,6 @@
 import Foundation
+import PeerCacheMembership
+import PeerCacheStore
 import Testing
 
 @testable import PeerCache

@@ -1,3 +1,4 @@
+import PeerCacheMembership
 import Testing
 
 @testable import PeerCache
@@ -11,7 +12,7 @@ import Testing
         return status
     }
 
-    private func expect(_ advice: CachePeerConfiguration.Advice, _ words: String, _ status: ClusterStatus) {
+    private func expect(_ advice: AdviceKind, _ words: String, _ status: ClusterStatus) {
         var status = status
         let findings = status.findings.filter { $0.advice != nil }
         #expect(findings.map(\.advice) == [advice] && findings.first?.toDo.contains(words) == true, "\(findings)")

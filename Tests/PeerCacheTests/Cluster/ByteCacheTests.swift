@@ -1,5 +1,7 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
 import PeerCacheTransport
 @testable import PeerCache
 import Testing

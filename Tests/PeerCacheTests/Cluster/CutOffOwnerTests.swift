@@ -1,3 +1,4 @@
+import PeerCacheCore
 import PeerCacheStore
 import PeerCacheTesting
 import PeerCacheTransport

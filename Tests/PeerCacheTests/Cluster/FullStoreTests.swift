@@ -1,3 +1,4 @@
+import PeerCacheStore
 import PeerCacheTesting
 import Testing
 

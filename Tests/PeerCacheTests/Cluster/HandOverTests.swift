@@ -1,4 +1,5 @@
 import NIOCore
+import PeerCacheStore
 import Testing
 
 @testable import PeerCache

@@ -1,4 +1,6 @@
 import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 

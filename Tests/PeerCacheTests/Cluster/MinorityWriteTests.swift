@@ -2,6 +2,7 @@ import Foundation
 import NIOCore
 import NIOPosix
 import PeerCacheCore
+import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 

@@ -1,5 +1,6 @@
 @testable import PeerCache
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheTransport
 import Testing

@@ -2,6 +2,7 @@ import NIOCore
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
+import PeerCacheStore
 import PeerCacheTesting
 import PeerCacheTransport
 import Testing

@@ -1,6 +1,7 @@
 import Logging
 import PeerCacheCore
 import PeerCacheMembership
+import PeerCacheProtocol
 import ServiceLifecycle
 import Testing
 

@@ -1,5 +1,7 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 

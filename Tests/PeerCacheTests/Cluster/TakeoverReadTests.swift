@@ -1,4 +1,5 @@
 import NIOCore
+import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import PeerCacheTransport

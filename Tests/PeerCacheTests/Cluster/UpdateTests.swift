@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheStore
 import PeerCacheTransport

@@ -1,5 +1,6 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 

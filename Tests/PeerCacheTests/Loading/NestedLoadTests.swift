@@ -1,6 +1,8 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheStore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache

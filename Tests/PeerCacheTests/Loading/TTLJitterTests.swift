@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheStore
 import PeerCacheTesting
 import Testing
 

@@ -2,6 +2,7 @@ import Foundation
 import MetricsTestKit
 import NIOCore
 import PeerCacheCore
+import PeerCacheStore
 import Testing
 import WireSamples
 

@@ -1,6 +1,7 @@
 import NIOCore
 @testable import PeerCache
 import PeerCacheCore
+import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheTransport
 import Testing

@@ -1,3 +1,4 @@
+import PeerCacheCore
 import Testing
 
 @testable import PeerCache

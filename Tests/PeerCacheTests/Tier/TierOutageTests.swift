@@ -1,4 +1,5 @@
 import PeerCacheCore
+import PeerCacheStore
 import PeerCacheTransport
 import Testing
 
