@@ -156,7 +156,9 @@ for target in package.targets where target.packageAccess && !target.name.hasPref
 
 // `Tests/run` sets this variable, because the randomised tests run many times faster against optimised code. Assertions stay enabled.
 if Context.environment["PEERCACHE_OPTIMIZE"] == "1" {
-    for target in pureModules + [simulation] { target.swiftSettings?.append(.unsafeFlags(["-O", "-assert-config", "Debug"])) }
+    for target in pureModules + [simulation] {
+        target.swiftSettings?.append(.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug)))
+    }
 }
 
 // The plugin is opt-in so that users of the library do not have to fetch it.
