@@ -21,7 +21,7 @@ package protocol AdminDataSource: Sendable {
 
 /// What the key page shows. The properties are those of the public `KeyExplanation`.
 package struct KeyReport: Sendable {
-    package enum Source: String, Sendable, CaseIterable { case near, own, peer, fallback, loaded, absent }
+    package enum Source: Sendable { case near, own, peer, fallback, loaded, absent }
 
     package struct Event: Sendable {
         package var loss: WireMiss?

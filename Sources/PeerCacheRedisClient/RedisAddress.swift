@@ -6,7 +6,7 @@ package struct RedisAddress: Sendable, Hashable {
     package var password: String?
     package var database = 0
 
-    /// - Throws: `.invalidConfiguration`; no message has the password.
+    /// - Throws: ``InvalidRedisURL``; no message has the password.
     package init(_ url: String) throws(InvalidRedisURL) {
         guard let colon = url.firstRange(of: "://") else { throw Self.problem("has no scheme") }
         let scheme = url[..<colon.lowerBound].lowercased()

@@ -57,8 +57,22 @@ private struct PeerAdminSource: AdminDataSource {
         return KeyReport(
             slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isHeld: found.isHeld,
             stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy,
-            lastRead: found.lastRead.flatMap { KeyReport.Source(rawValue: $0.rawValue) },
+            lastRead: found.lastRead.map(KeyReport.Source.init),
             lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) })
+    }
+}
+
+extension KeyReport.Source {
+    fileprivate init(_ source: ReadSource) {
+        self =
+            switch source {
+            case .near: .near
+            case .own: .own
+            case .peer: .peer
+            case .fallback: .fallback
+            case .loaded: .loaded
+            case .absent: .absent
+            }
     }
 }
 

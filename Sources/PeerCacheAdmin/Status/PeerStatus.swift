@@ -184,6 +184,7 @@ extension PeerStatus {
     package static let trendMax = 60
     /// The most caches in a status. More would not fit into a frame.
     package static let cachesMax = 128
+    /// The most other regions that a peer can have.
     package static let regionsMax = 16
 
     /// What another peer says, with figures that can be added up over a thousand peers and their caches without overflowing, whoever it is.

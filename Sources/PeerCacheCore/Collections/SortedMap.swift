@@ -35,7 +35,8 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
     }
 
     /// Changes a held value in place, without a copy. Nil: the key is not held.
-    @discardableResult package mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {
+    @discardableResult
+    @inlinable package mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {
         let index = position(of: key)
         guard index < keyStorage.count, keyStorage[index] == key else { return nil }
         return body(&valueStorage[index])
