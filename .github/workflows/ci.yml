@@ -22,7 +22,7 @@ jobs:
           - name: x86-64, all checks
             runner: ubuntu-24.04
             image: swift:6.3-bookworm
-            command: .ci/run
+            command: .ci/run --full
           - name: arm64
             runner: ubuntu-24.04-arm
             image: swift:6.3-bookworm
