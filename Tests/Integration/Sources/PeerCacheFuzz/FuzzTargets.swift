@@ -1,4 +1,5 @@
 import NIOCore
+internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 import PeerCacheTransport
