@@ -98,8 +98,8 @@ let modules: [Target] = [
         name: "PeerCache",
         dependencies: sockets + [
             "PeerCacheAdmin", "PeerCacheMessagePack", "PeerCacheNearCache", "PeerCacheRedisClient", "PeerCacheTransport", "CThreadNumber",
-            nio("NIOFoundationEssentialsCompat"), metrics,
-            lifecycle, configuration, tracing, product("SwiftProtobuf", of: "swift-protobuf", trait: "SwiftProtobuf"),
+            nio("NIOFoundationEssentialsCompat"), metrics, lifecycle, configuration, tracing,
+            product("SwiftProtobuf", of: "swift-protobuf", trait: "SwiftProtobuf"),
             .target(name: "CZstd", condition: .when(traits: ["Zstd"])),
         ]),
     .target(name: "PeerCacheRedis", dependencies: sockets + ["CRedisSupport", "PeerCache", lifecycle]),
@@ -124,10 +124,10 @@ for target in testSupport { target.path = "Tests/Support/\(target.name)" }
 let tests: [Target] = [
     .testTarget(name: "PeerCacheCoreTests", dependencies: ["PeerCacheTestTools", "WireSamples"]),
     .testTarget(name: "PeerCacheStoreTests", dependencies: ["WireSamples", "PeerCacheTestTools", "CAllocationCounter"]),
-    .testTarget(name: "PeerCacheMembershipTests", dependencies: ["PeerCacheProtocol", "PeerCacheTestTools", "CAllocationCounter"]),
+    .testTarget(name: "PeerCacheMembershipTests", dependencies: ["PeerCacheSimulation", "CAllocationCounter"]),
     .testTarget(name: "PeerCacheProtocolTests", dependencies: ["PeerCacheSimulation", "WireSamples", "CAllocationCounter"]),
     .testTarget(name: "PeerCacheNearCacheTests", dependencies: ["PeerCacheNearCache", "PeerCacheTestTools", "CAllocationCounter"]),
-    .testTarget(name: "PeerCacheSimulationTests", dependencies: ["PeerCacheSimulation"]),
+    .testTarget(name: "PeerCacheSimulationTests", dependencies: ["PeerCacheSimulation", "WireSamples"]),
     .testTarget(
         name: "PeerCacheTransportTests", dependencies: ["PeerCacheTransport", "PeerCacheTestTools", "WireSamples", "CTestResolver"]),
     .testTarget(
