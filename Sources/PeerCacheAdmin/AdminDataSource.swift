@@ -19,7 +19,7 @@ package protocol AdminDataSource: Sendable {
     func report(key: [UInt8], in cache: String) async throws(KeyProblem) -> KeyReport
 }
 
-/// What the key page shows. The properties are those of the public `KeyExplanation`.
+/// The result of a lookup on the key page. The properties are those of the public `KeyExplanation`.
 package struct KeyReport: Sendable {
     package enum Source: Sendable { case near, own, peer, fallback, loaded, absent }
 
