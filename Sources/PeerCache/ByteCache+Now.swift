@@ -1,7 +1,4 @@
-package import NIOCore
-internal import PeerCacheProtocol
-internal import PeerCacheStore
-internal import PeerCacheTransport
+package import PeerCacheEngine
 
 /// What this peer can do with keys that it owns, at once: for callers on event loops, to whom a task would cost more than the work. Fast caches
 /// only. Writes also need that no other peer holds the key, as they would wait for it, and no tier.
@@ -11,7 +8,7 @@ extension ByteCache {
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let core = fastNow(key), !core.updateQueue.blocksRead(of: key) else { return nil }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
-        let answer = core.owner.read(key.hash, core.peer.table.routing) {
+        let answer = core.owner.read(key.hash, core.cluster.routing) {
             var isWhole = false
             let isHeld = key.withView { key in
                 core.visitHeld(key, upTo: WireLimits.chunkBytes) { info, value in
@@ -34,7 +31,7 @@ extension ByteCache {
 
     /// Stores a value. False: nothing happened, and ``set(_:_:ttl:)`` is needed.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
-        guard let core = fastNow(key), core.tier == nil, value.readableBytes <= core.peer.valueBytesMax else { return false }
+        guard let core = fastNow(key), core.backingStore == nil, value.readableBytes <= core.cluster.valueBytesMax else { return false }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
         guard core.owner.otherHolders(key.hash).isEmpty else { return false }
         // If another peer has come to hold the key at this moment, it gets the value, and nobody waits for that.
@@ -51,13 +48,13 @@ extension ByteCache {
 
     /// Changes a key. Nil: nothing happened, and ``change(_:_:)`` is needed.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Held?) -> (Change, R)) throws -> R? {
-        guard let core = fastNow(key), core.tier == nil else { return nil }
+        guard let core = fastNow(key), core.backingStore == nil else { return nil }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key), owner = core.owner
         // Other threads may change it at the same time, again and again. Who was overtaken has the first turn.
         for _ in 0..<8 where core.updateQueue.isFree(key.bytes) {
             let guardStamp = core.guardStamp(key)
             // All that was stored in its slot has to be here.
-            guard core.peer.isServing(key.hash), owner.otherHolders(key.hash).isEmpty else { return nil }
+            guard core.replicator.isServing(key.hash), owner.otherHolders(key.hash).isEmpty else { return nil }
             let found = core.held(key)
             // What `decide` does with a long value would hold up the event loop.
             if let found, found.bytes.readableBytes > Self.bytesNowMax { return nil }
@@ -70,7 +67,7 @@ extension ByteCache {
                 content = .value(
                     value, ttl: found?.ttlMilliseconds.map(Duration.init(milliseconds:)), isFill: false, tags: found?.tags ?? .empty)
             }
-            if case .value(let value, _, _, _) = content, value.readableBytes > core.peer.valueBytesMax { return nil }
+            if case .value(let value, _, _, _) = content, value.readableBytes > core.cluster.valueBytesMax { return nil }
             let look = Look(found: found, guardStamp: found?.stamp ?? guardStamp)
             switch owner.writeNow(KeyOwner.Write(content: content, look: look), to: key).step {
             case .copy, .superseded:
@@ -87,7 +84,7 @@ extension ByteCache {
     /// Nil: the peer does not take part in its cluster, the key is too long, or the cache is a strict one or has versions.
     private func fastNow(_ key: [UInt8]) -> UntypedCache? {
         let core = core
-        guard core.failure == nil, core.votes == nil, !core.types.isVersioned, core.peer.life.isRunning, core.peer.pendingRemovals.isIdle,
+        guard core.failure == nil, core.votes == nil, !core.types.isVersioned, core.cluster.life.isRunning, core.pendingRemovals.isIdle,
             key.count <= WireLimits.keyBytesMax
         else { return nil }
         return core

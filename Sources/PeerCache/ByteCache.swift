@@ -1,12 +1,4 @@
-package import NIOCore
-package import PeerCacheCore
-internal import PeerCacheMembership
-package import PeerCacheStore
-internal import PeerCacheTransport
-internal import Synchronization
-
-/// Names the module's `Change` within ``ByteCache``, whose own type of that name hides it.
-typealias CacheChange = Change
+package import PeerCacheEngine
 
 /// A cache whose keys and values are bytes, for what stands beside the typed API: a protocol of another kind, or a tool.
 ///
@@ -39,7 +31,7 @@ package struct ByteCache: Sendable {
 
         /// The write that carries out this change.
         /// - Parameter defaultTTL: the time to live of a value that is stored without one.
-        func resolved(exists: Bool, defaultTTL: Duration? = nil) -> CacheChange {
+        func resolved(exists: Bool, defaultTTL: Duration? = nil) -> PeerCacheRPC.Change {
             switch self {
             case .keep: .keep
             case .remove: .write(.tombstone())
@@ -49,21 +41,21 @@ package struct ByteCache: Sendable {
         }
     }
 
-    private let peer: LocalPeer
+    private let caches: CacheRegistry
     private let first: UntypedCache
     /// The time to live of values that are stored without one.
     package var defaultTTL: Duration?
     /// Another one when the name has been registered with types since.
-    var core: UntypedCache { peer.cache(named: first.name) ?? first }
+    var core: UntypedCache { caches[first.name] ?? first }
 
     /// - Parameter options: `ttl` is that of values that are stored without one; the others are without effect when the cache is registered already.
     ///   No near copies are kept.
     package init(_ peer: CachePeer, _ name: String, options: CacheOptions = .init()) {
         var options = options
         options.nearFor = .zero
-        self.peer = peer.core
+        caches = peer.engine.caches
         defaultTTL = options.ttl
-        first = peer.core.register(name, options: options, types: .untyped, loader: nil)
+        first = peer.register(name, options: options, types: .untyped, loader: nil)
     }
 
     // MARK: Reading
@@ -117,13 +109,13 @@ package struct ByteCache: Sendable {
         let core = core
         do {
             return try await Deadline.limit(to: core.prepare()) { try await core.keys(from: cursor) }
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     /// Whether a member of the cluster runs a version that knows secret keys only as they are, not under hashes. Waits until this peer takes part.
     package func meetsPlainKeys() async throws -> Bool {
-        try await core.prepare()
-        let members = peer.table.routing.view?.members ?? []
+        _ = try await PeerCacheError.converting { try await core.prepare() }
+        let members = first.cluster.routing.view?.members ?? []
         return members.contains { $0.status.isPresent && $0.record.versionHigh < MemberRecord.hashesSecretKeys }
     }
 
@@ -162,7 +154,7 @@ package struct ByteCache: Sendable {
                 let start = ClusterClock.monotonicNanoseconds
                 for (key, _) in values { try await core.prepare(key) }
                 let pairs = values.map { UntypedCache.Pair(key: core.key($0.key), value: $0.value) }
-                return await core.writeEach(pairs, ttl: life(ttl), since: start)
+                return await core.writeEach(pairs, ttl: life(ttl), since: start).map { $0.map(PeerCacheError.converting) }
             }
         } catch { return values.map { _ in error } }
     }
@@ -171,10 +163,12 @@ package struct ByteCache: Sendable {
     /// - Parameter decide: gets what is held, and says what becomes of it and what to return. Runs again if another write came first.
     package func change<R: Sendable>(_ key: [UInt8], _ decide: (Held?) throws -> (Change, R)) async throws -> R {
         let core = core
-        try core.refuseVersions()
-        return try await core.change(key) { found in
-            let (change, result) = try decide(found.map(Held.init))
-            return (change.resolved(exists: found != nil, defaultTTL: defaultTTL), result)
+        try refuseVersions(of: core)
+        return try await PeerCacheError.converting {
+            try await core.change(key) { found in
+                let (change, result) = try decide(found.map(Held.init))
+                return (change.resolved(exists: found != nil, defaultTTL: defaultTTL), result)
+            }
         }
     }
 
@@ -189,24 +183,22 @@ package struct ByteCache: Sendable {
         let core = core
         do {
             let limit = try await core.prepare()
-            try await core.removeAll(until: min(limit, core.peer.removalDeadline))
-        } catch { throw core.failed(error) }
+            try await core.removeAll(until: min(limit, core.cluster.removalDeadline))
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
         let core = core, began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(operation, since: began) }
         do {
-            try core.refuseVersions()
+            try refuseVersions(of: core)
             return try await body(core)
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
-}
 
-extension UntypedCache {
-    func refuseVersions() throws {
-        guard types.isVersioned else { return }
-        throw PeerCacheError(.incompatibleCache, "cache \"\(name)\" has versions of its data source, which plain bytes do not have")
+    func refuseVersions(of core: UntypedCache) throws {
+        guard core.types.isVersioned else { return }
+        throw PeerCacheError(.incompatibleCache, "cache \"\(core.name)\" has versions of its data source, which plain bytes do not have")
     }
 }
 

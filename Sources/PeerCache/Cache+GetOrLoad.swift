@@ -1,5 +1,4 @@
-internal import NIOCore
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 extension Cache {
     /// As ``get(_:)`` with this loader in place of the cache's: use it where the loader needs what only the caller has.
@@ -30,7 +29,7 @@ extension Cache {
     func findOrLoad(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.get, since: began) }
-        do { return try await find(bytes, load) } catch { throw core.failed(error) }
+        do { return try await find(bytes, load) } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     private func find(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {

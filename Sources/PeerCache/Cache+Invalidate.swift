@@ -1,4 +1,4 @@
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 /// Removals that cannot fail: for what has changed in the data source.
 extension Cache {
@@ -23,7 +23,7 @@ extension Cache {
 
     /// As ``invalidate(_:)-7ybs5`` for several keys, 64 at a time.
     public func invalidate(_ keys: [Key]) async {
-        let deadline = core.peer.removalDeadline, keys = keys.map(\.keyBytes)
+        let deadline = core.cluster.removalDeadline, keys = keys.map(\.keyBytes)
         // A removal that fails is queued, so nothing is thrown.
         try? await core.invalidateWithLinkedCaches { cache in
             _ = try await cache.loadMany(count: keys.count) { await cache.invalidate(keys[$0], until: deadline) }
@@ -37,7 +37,7 @@ extension Cache {
     /// Removes the values that have at least one of the tags, as ``invalidate(tagged:)`` does for one tag. The whole call takes one request
     /// timeout at most.
     public func invalidate(taggedAnyOf tags: some Sequence<String>) async {
-        let deadline = core.peer.removalDeadline, names = Array(tags)
+        let deadline = core.cluster.removalDeadline, names = Array(tags)
         try? await core.invalidateWithLinkedCaches { await $0.invalidate(tags: names.map($0.tagNames.hash), until: deadline) }
     }
 }

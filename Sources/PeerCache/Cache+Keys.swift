@@ -1,3 +1,5 @@
+internal import PeerCacheEngine
+
 extension Cache {
     /// One page of the keys that have values, and the cursor of the next page. For tools and clean-ups: it looks at everything that the
     /// peers hold.
@@ -27,6 +29,6 @@ extension Cache {
         do {
             let page = try await Deadline.limit(to: core.prepare()) { try await core.keys(from: cursor) }
             return (page.keys.compactMap { $0.withUnsafeBytes { Key(keyBytes: $0) } }, page.next)
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 }

@@ -1,4 +1,4 @@
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 extension Cache {
     /// As ``set(_:_:ttl:)``, for a value with tags: `invalidate(tagged:)` and `removeAll(tagged:)` remove it by any of them.
@@ -13,7 +13,9 @@ extension Cache {
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.set, since: began) }
-        do { try await write(key, value, ttl: ttl, tags: try core.tagsToWrite(tags)) } catch { throw core.failed(error) }
+        do { try await write(key, value, ttl: ttl, tags: try core.tagsToWrite(tags)) } catch {
+            throw PeerCacheError.reporting(error, in: core)
+        }
     }
 
     /// Removes the values of this cache that have a tag, on all peers.
@@ -29,10 +31,10 @@ extension Cache {
     ///
     /// The whole call takes one request timeout at most. Up to 4,096 tags share a request.
     public func removeAll(taggedAnyOf tags: some Sequence<String>) async throws {
-        let deadline = core.peer.removalDeadline, names = Array(tags)
+        let deadline = core.cluster.removalDeadline, names = Array(tags)
         do {
             try await core.prepare()
             try await core.invalidateWithLinkedCaches { try await $0.removeAll(tagged: names.map($0.tagNames.hash), until: deadline) }
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 }

@@ -1,4 +1,4 @@
-internal import NIOCore
+internal import PeerCacheEngine
 
 extension Cache {
     /// Changes the value of a key at its owner, so that no other write comes between reading and writing it. Loads nothing.
@@ -28,7 +28,7 @@ extension Cache {
         _ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result
     ) async throws -> Result {
         let bytes = key.keyBytes
-        return try await core.change(bytes) { found in
+        return try await self.change(bytes) { found in
             var value = decoded(found)
             let result = try change(&value)
             guard let value else { return (found == nil ? .keep : .write(.tombstone()), result) }
@@ -56,12 +56,16 @@ extension Cache {
     @discardableResult
     public func touch(_ key: Key, ttl: Duration? = nil) async throws -> Value? {
         let life = ttl ?? core.options.ttl
-        return try await core.change(key.keyBytes) { found in
+        return try await change(key.keyBytes) { found in
             guard let found, let value = decoded(found) else { return (.keep, nil) }
             let left = found.ttlMilliseconds.map(Duration.init(milliseconds:))
             let isLongEnough = if let left, let life { left <= life && left > life / 8 * 7 } else { left == life }
             return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: life, isFill: false), keeps: .tags), value)
         }
+    }
+
+    private func change<Result>(_ key: [UInt8], _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
+        try await PeerCacheError.converting { try await core.change(key, decide) }
     }
 
     private func decoded(_ found: Found?) -> Value? {

@@ -1,9 +1,4 @@
-internal import Logging
-internal import NIOCore
-internal import PeerCacheCore
-internal import PeerCacheNearCache
-internal import PeerCacheStore
-internal import PeerCacheTransport
+public import PeerCacheEngine
 
 /// A named, typed group of keys, spread over the peers of the cluster. Made by `cache(_:key:value:)` of ``CachePeer``;
 /// cheap to copy and safe to use from everywhere.
@@ -85,7 +80,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.set, since: began) }
-        do { try await write(key, value, ttl: ttl) } catch { throw core.failed(error) }
+        do { try await write(key, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     func write(_ key: Key, _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
@@ -97,7 +92,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         let key = core.key(bytes), token = core.nearToken(key.hash), ttl = core.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await core.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable else { return }
-        let left = core.peer.millisecondsLeft(of: ttl, since: written.stamp)
+        let left = core.cluster.millisecondsLeft(of: ttl, since: written.stamp)
         keepNear(NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: left, tags: tags, token: token, isWrite: true)
     }
 
@@ -126,7 +121,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
             try checkVersion(version)
             let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
             _ = try await Deadline.limit(to: deadline) { try await core.remove(core.key(bytes), version: version) }
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     func checkVersion(_ version: UInt64?) throws {
@@ -144,11 +139,11 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///
     /// - Throws: `.indeterminate` when a member does not answer within the request timeout; call again. Otherwise as ``set(_:_:ttl:)``.
     public func removeAll() async throws {
-        let deadline = core.peer.removalDeadline
+        let deadline = core.cluster.removalDeadline
         do {
             try await core.prepare()
             try await core.invalidateWithLinkedCaches { try await $0.removeAll(until: deadline) }
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     // MARK: Looking
@@ -160,8 +155,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     public func explain(_ key: Key) async throws -> KeyExplanation {
         do {
             let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
-            return try await Deadline.limit(to: deadline) { try await core.explain(core.key(bytes)) }
-        } catch { throw core.failed(error) }
+            return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: core.key(bytes), in: core) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 }
 
@@ -201,10 +196,10 @@ extension Cache {
 
     @usableFromInline
     func peekOwn(_ key: Key) -> Value? {
-        guard core.failure == nil, !core.peer.life.isStopped else { return nil }
+        guard core.failure == nil, !core.cluster.life.isStopped else { return nil }
         let key = core.key(key.keyBytes)
-        guard LoadContext.current == nil || core.peer.table.routing.isOwned(key.hash) else { return nil }
-        guard core.holder.mayUseHeld(key.hash), !core.peer.pendingRemovals.covers(key, of: core), let found = core.held(key) else {
+        guard LoadContext.current == nil || core.cluster.routing.isOwned(key.hash) else { return nil }
+        guard core.holder.mayUseHeld(key.hash), !core.pendingRemovals.covers(key, of: core), let found = core.held(key) else {
             return nil
         }
         return core.isInvalidated(found, of: key, by: core.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)
@@ -218,7 +213,7 @@ extension Cache {
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.get, since: began) }
-        do { return try await findUncounted(bytes, began: began) } catch { throw core.failed(error) }
+        do { return try await findUncounted(bytes, began: began) } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     @usableFromInline
@@ -228,7 +223,7 @@ extension Cache {
         do {
             let deadline = try await core.prepare(bytes), key = core.key(bytes)
             return try await Deadline.limit(to: deadline) { try await core.readHeld(key) }.flatMap { value(of: $0, key, token: nil) }
-        } catch { throw core.failed(error) }
+        } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
     /// As ``find(_:)`` for one key of many.
@@ -238,7 +233,7 @@ extension Cache {
         guard let found = try await Deadline.limit(to: core.loader == nil ? limit : .max, { try await core.read(key) }) else { return nil }
         if let value = value(of: found, key, token: token) { return value }
         // Stored bytes that cannot be decoded are a miss: drop them, load again.
-        let deadline = core.loader == nil ? began + core.peer.callTimeout : .max
+        let deadline = core.loader == nil ? began + core.cluster.callTimeout : .max
         let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: found, key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
@@ -259,7 +254,7 @@ extension Cache {
                 // An object of a class that was loaded here just now. Nobody else could read it.
                 if let box { return box.value }
                 core.counters.add(.decodeFailures)
-                core.peer.logger.debug(
+                core.cluster.logger.debug(
                     "stored value cannot be decoded",
                     metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
                 return nil
@@ -283,12 +278,12 @@ extension Cache {
         guard life > 0, !core.hasPendingInvalidation(of: key, tags: tags) else { return }
         var object: AnyObject = core.copiesObjects ? NearBox(encoded) : box
         if !tags.isEmpty {
-            guard let tags = NearTags(tags, in: core.index, stamp: stamp, log: core.peer.store.tagLog) else { return }
+            guard let tags = NearTags(tags, in: core.index, stamp: stamp, log: core.store.tagLog) else { return }
             object = core.copiesObjects ? NearBox(encoded, tags: tags) : NearBox(box.value, tags: tags)
         }
         key.withView { key in
             let now = ClusterClock.monotonicMilliseconds
-            _ = core.peer.near.insert(
+            _ = core.near.insert(
                 object, hash: key.hash, cache: core.index.value, key: key.bytes, encodedBytes: encoded.readableBytes, stamp: stamp,
                 expires: now &+ min(life, 1 << 47), nowMilliseconds: now, token: token, isWrite: isWrite)
         }

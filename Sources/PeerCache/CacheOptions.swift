@@ -1,6 +1,4 @@
-internal import PeerCacheCore
-internal import PeerCacheProtocol
-internal import PeerCacheStore
+package import PeerCacheEngine
 
 /// How one cache behaves. Give a cache the same options on all peers.
 public struct CacheOptions: Sendable, Hashable {
@@ -112,18 +110,18 @@ public struct CacheOptions: Sendable, Hashable {
     }
 
     /// The numbers of a strict cache: `readFrom` + `ackedBy` above `copies`. Nil: the cache is a fast one, as is every cache of one copy.
-    var scheme: QuorumScheme? { copies > 1 ? QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
+    package var scheme: QuorumScheme? { copies > 1 ? QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
 
     /// ``nearFor``, or its default.
-    var nearLife: Duration { nearFor ?? (scheme != nil ? .zero : .seconds(1)) }
+    package var nearLife: Duration { nearFor ?? (scheme != nil ? .zero : .seconds(1)) }
 
     /// ``staleFor`` in the store's ticks, rounded up.
-    var afterlife: UInt32 {
+    package var afterlife: UInt32 {
         UInt32(clamping: (UInt64(staleFor.millisecondsRoundedUp) + Tick.milliseconds - 1) / Tick.milliseconds)
     }
 
     /// The most holders an entry can have.
-    static let copiesMax = 7
+    static let copiesMax = PlacementUpdater.copiesMax
 
     func validate(cache: String) throws(PeerCacheError) {
         func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {
@@ -161,4 +159,22 @@ public struct CacheOptions: Sendable, Hashable {
         try check(.zero...year ~= staleFor, "staleFor", staleFor, "use zero...365 days")
         try check(.zero...year ~= absentFor, "absentFor", absentFor, "use zero...365 days")
     }
+}
+
+extension CacheOptions {
+    /// What ``CachePeerConfiguration/otherRegions`` hear of the writes of a cache.
+    public enum AcrossRegions: Hashable, Sendable {
+        /// Nothing: each region has values of its own.
+        case nothing
+        /// Which keys were written or removed: they drop what they hold of these.
+        case removals
+        /// As `removals`, and then the values that were written, up to 256 KiB each. For caches without a loader, and where loads are expensive; with one
+        /// other region only.
+        case values
+    }
+}
+
+extension CacheOptions: CacheSettings {
+    package var sendsRemovalsToRegions: Bool { acrossRegions != .nothing }
+    package var sendsValuesToRegions: Bool { acrossRegions == .values }
 }

@@ -1,9 +1,6 @@
-internal import Logging
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheStore
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 internal import ServiceLifecycle
+internal import PeerCacheQuorum
 
 extension CachePeer {
     /// How often a peer takes a new id before it gives up.
@@ -17,19 +14,19 @@ extension CachePeer {
     /// - Throws: `.addressUnavailable` with the system's error; `.invalidConfiguration` of a cache registered before; `.alreadyRunning`;
     ///   `.duplicateIdentity` when other processes have taken its ids again and again.
     public func run() async throws {
-        guard core.life.start() else {
-            if core.life.isStoppedUnrun { return }
+        guard cluster.life.start() else {
+            if cluster.life.isStoppedUnrun { return }
             throw PeerCacheError(.alreadyRunning, "run() was called before; make a new CachePeer to run again")
         }
         defer { end() }
-        if let problem = core.problem { throw problem }
-        if core.life.isAlone {
+        if let problem = engine.caches.problem { throw PeerCacheError.converting(problem) }
+        if cluster.life.isAlone {
             await untilToldToStop()
             return
         }
         warnOfWeakSecurity()
         try await withAdmin {
-            await core.tier?.start(core)
+            for plugin in engine.plugins.all { await plugin.start() }
             var newIDs = 0
             while true {
                 switch try await runWithOneID() {
@@ -42,7 +39,8 @@ extension CachePeer {
                     }
                     newIDs += 1
                 case .wrongTime:
-                    core.logger.warning("the clock was ahead when this peer started: it takes over the others' time and starts anew, empty")
+                    cluster.logger.warning(
+                        "the clock was ahead when this peer started: it takes over the others' time and starts anew, empty")
                 }
                 try takeNewID()
             }
@@ -55,26 +53,26 @@ extension CachePeer {
     /// Stop what uses the caches first. Whether the caller's task is cancelled makes no difference. May be called again, and before ``run()``, which then
     /// returns at once.
     public func stop() async {
-        if !core.life.askToStop() { end() }
-        await Task { await core.life.untilEnded() }.value  // in a task that nobody cancels; it ends with `run()`
+        if !cluster.life.askToStop() { end() }
+        await Task { await cluster.life.untilEnded() }.value  // in a task that nobody cancels; it ends with `run()`
     }
 
     private func untilToldToStop() async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { try? await gracefulShutdown() }  // or cancellation
-            group.addTask { await self.core.life.untilAskedToStop() }
+            group.addTask { await self.cluster.life.untilAskedToStop() }
             _ = await group.next()
             group.cancelAll()
         }
     }
 
     private func warnOfWeakSecurity() {
-        let metadata: Logger.Metadata = [LogKey.cluster.rawValue: "\(core.configuration.cluster)"]
-        switch core.configuration.security?.kind {
+        let metadata: Logger.Metadata = [LogKey.cluster.rawValue: "\(configuration.cluster)"]
+        switch configuration.security?.kind {
         case .insecure?:
-            core.logger.warning("security is off: everybody who reaches the port can read and write the caches", metadata: metadata)
+            cluster.logger.warning("security is off: everybody who reaches the port can read and write the caches", metadata: metadata)
         case .sharedSecret(let secret, _)? where secret.utf8.count < 32:
-            core.logger.warning(
+            cluster.logger.warning(
                 "the shared secret is short, so that whoever records a connection may find it out; use what `openssl rand -hex 32` prints",
                 metadata: metadata)
         case .sharedSecret?, .mutualTLS?, nil: break
@@ -82,17 +80,9 @@ extension CachePeer {
     }
 
     private func end() {
-        core.life.enter(.stopped)
-        core.loaders.stop()
-        core.batches.stop()
-        core.batchAnswers.stop()
-        core.tasks.stop()
-        // Whoever reloads a value waits for a task that does not run any more.
-        for value in core.everywhere.withLock({ $0.all }) { value.stopped() }
-        core.tier?.stop()
-        core.events.finish()
-        for cache in core.cachesInUse { cache.stop() }
-        core.life.ended()
+        engine.stop()
+        broadcast.finish()
+        cluster.life.ended()
     }
 
     private enum Ending: Sendable {
@@ -106,11 +96,11 @@ extension CachePeer {
     private func runWithOneID() async throws -> Ending {
         let identity = identity.withLock { $0 }, transport = identity.transport
         let address = try await start(transport)
-        core.logger.info(
+        cluster.logger.info(
             "cache peer runs",
             metadata: [
-                LogKey.cluster.rawValue: "\(core.configuration.cluster)", LogKey.peer.rawValue: "\(core.me)",
-                LogKey.address.rawValue: core.isObserver ? "none, an observer" : "\(address)",
+                LogKey.cluster.rawValue: "\(configuration.cluster)", LogKey.peer.rawValue: "\(cluster.me)",
+                LogKey.address.rawValue: cluster.isObserver ? "none, an observer" : "\(address)",
             ])
         return await withTaskGroup(of: Ending?.self) { group in
             for part in parts(of: identity) {
@@ -138,11 +128,11 @@ extension CachePeer {
                 break
             }
             switch ending {
-            case .shutdown where core.life.isKilled: await transport.stop(isLeaving: false)
+            case .shutdown where cluster.life.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
             case .duplicateID, .wrongTime:
                 // Operations wait from here on. It does not say that it leaves: that is final for an id, and another process may have it.
-                core.life.enter(.starting)
+                cluster.life.enter(.starting)
                 await transport.stop(isLeaving: false)
             }
             group.cancelAll()
@@ -152,37 +142,34 @@ extension CachePeer {
 
     /// What runs at the same time while the peer listens. Each returns when it is cancelled.
     private func parts(of identity: Identity) -> [@Sendable () async -> Void] {
-        [
-            { await identity.transport.run() },
-            { await self.followMembers(identity.transport) },
-            { await self.core.followSearch(identity.transport) },
-            { for await _ in identity.returns { self.core.updater.returned(self.core) } },
-            { await self.core.replicator.run(self.core) },
-            { await self.core.lease.run(self.core) },
-            { await self.core.regions?.run() },
-            {
-                var housekeeping = self.housekeeping.withLock { $0 }
-                await housekeeping.run(identity.transport)
-                self.housekeeping.withLock { [housekeeping] in $0 = housekeeping }
-            },
+        let updater = engine.updater, replicator = engine.replicator, transport = identity.transport
+        let parts: [@Sendable () async -> Void] = [
+            { await transport.run() },
+            { await updater.followMembers(transport) },
+            { await updater.followSearch(transport) },
+            { for await _ in identity.returns { updater.returned() } },
+            { await replicator.run() },
+            { await replicator.lease.run(on: self.eventLoopGroup) },
+            { await self.keepHouse() },
         ]
+        return parts + engine.plugins.all.map { plugin in { await plugin.run() } }
     }
 
     /// Empties the store, too: the other process may have written the keys of the old id. Operations under way find that they own nothing here.
     private func takeNewID() throws {
-        let old = core.me, new = draw()
-        let validated = try core.configuration.validated(me: new)
-        core.updater.startOver(as: new, core)
-        identity.withLock { $0 = Self.identity(validated.transport, core) }
-        core.logger.warning("cache peer has a new id", metadata: [LogKey.peer.rawValue: "\(new)"])
-        core.events.send(.duplicateIdentity(old: old.description, new: new.description)) { [] }
+        let old = cluster.me, new = draw()
+        let validated = try configuration.validated(me: new)
+        engine.updater.startOver(as: new)
+        identity.withLock { $0 = Self.identity(validated.transport, cluster, engine.makeRequestHandler(), broadcast) }
+        cluster.logger.warning("cache peer has a new id", metadata: [LogKey.peer.rawValue: "\(new)"])
+        broadcast.send(.duplicateIdentity(old: old.description, new: new.description)) { [] }
     }
 
     private func start(_ transport: PeerTransport) async throws -> PeerAddress {
         do {
             let address = try await transport.start()
-            core.life.enter(.searching(transport, waitingEnds: nil))
-            if let view = transport.view { core.updater.update(core, view: view) }
+            cluster.life.enter(.searching(transport, waitingEnds: nil))
+            if let view = transport.view { engine.updater.update(view: view) }
             return address
         } catch let error as BindError {
             throw PeerCacheError(
@@ -195,23 +182,6 @@ extension CachePeer {
         }
     }
 
-    private func followMembers(_ transport: PeerTransport) async {
-        for await view in transport.views {
-            guard view.digest != core.table.routing.view?.digest else {
-                core.updater.update(core, view: view)
-                continue
-            }
-            // In a large cluster a placement takes long to build, and a rolling deploy changes the list all the time: at most a tenth of a
-            // core for it. But keys that move wait until their peers agree, so not later than that.
-            var took: Int64 = 0
-            await core.placementGate.pass(core) {
-                let began = ClusterClock.monotonicNanoseconds
-                if core.updater.update(core, view: view) { took = ClusterClock.monotonicNanoseconds - began }
-            }
-            try? await Task.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
-        }
-    }
-
     // MARK: Leaving
 
     /// How long a leaving peer that has nobody to hand over to waits for others, which may be about to start.
@@ -219,54 +189,49 @@ extension CachePeer {
 
     /// The others stop placing keys here and fetch what they lack, requests under way are answered, then everything ends.
     private func leave(_ transport: PeerTransport) async {
-        core.life.stop(transport)
-        let others = transport.view?.placed.map(\.id).filter { $0 != core.me } ?? []
+        cluster.life.stop(transport)
+        let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
         transport.leave()
-        let deadline = ClusterClock.monotonicNanoseconds &+ core.configuration.handOverTimeout.nanosecondsSaturating
-        try? await Task.sleep(for: core.configuration.leaveGrace)
+        let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
+        try? await Task.sleep(for: configuration.leaveGrace)
         let isHandedOver = await handOver(transport, others, deadline)
-        if await !core.pendingRemovals.drain(core, within: .seconds(1)) {
-            core.logger.warning(
+        if await !engine.pendingRemovals.drain(within: .seconds(1)) {
+            cluster.logger.warning(
                 "outdated values may be read until their ttl: this peer ends before the owners of invalidated keys have answered",
-                metadata: [LogKey.waiting.rawValue: "\(core.pendingRemovals.waiting)"])
+                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.waiting)"])
         }
-        await core.tier?.drain(within: .seconds(1))
-        await core.regions?.leave(core)
-        core.loaders.stop()
-        core.batches.stop()
-        core.batchAnswers.stop()
-        core.tasks.stop()
-        core.changes.notify()
+        for plugin in engine.plugins.all { await plugin.drain() }
+        engine.cancelTasks()
         await transport.stop()
-        let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(core.me)"]
-        if isHandedOver { return core.logger.info("cache peer has left", metadata: metadata) }
-        core.logger.warning(
+        let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
+        if isHandedOver { return cluster.logger.info("cache peer has left", metadata: metadata) }
+        cluster.logger.warning(
             "cache peer has left without handing over, and \(valuesOnlyHere) values that only it held are lost: \(causeOfFailedHandoff)",
             metadata: metadata)
     }
 
     private var causeOfFailedHandoff: String {
         if Task.isCancelled { return "the task of run() was cancelled; stop() hands over" }
-        guard core.voters.owedCount > 0, !core.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
+        guard voters.owedCount > 0, !engine.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
     /// Of caches with more copies, others have them.
     private var valuesOnlyHere: Int {
-        core.caches.filter { $0.options.copies == 1 }.reduce(0) { $0 + core.store.usage(of: $1.index).entries }
+        engine.caches.all.filter { $0.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
     }
 
     /// Waits until the successors have what only this peer holds. False: they do not.
     private func handOver(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
         // Nothing is owed before the placement without this peer is known.
-        func isDone() -> Bool { core.table.routing.myIndex == nil && core.voters.owedCount == 0 && !core.replicator.isNeededByOthers }
+        func isDone() -> Bool { cluster.routing.myIndex == nil && voters.owedCount == 0 && !engine.replicator.isNeededByOthers }
         func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
             if hasSuccessor() {
-                await core.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
+                await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
             } else {
                 let end = min(deadline, ClusterClock.monotonicNanoseconds + Self.nobodyLeftNanoseconds)
-                guard await core.changes.wait(until: end, for: { isDone() || hasSuccessor() }) else { break }
+                guard await cluster.changes.wait(until: end, for: { isDone() || hasSuccessor() }) else { break }
             }
         }
         return isDone() || !hasSuccessor()

@@ -1,9 +1,6 @@
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheNearCache
-internal import PeerCacheProtocol
-internal import PeerCacheStore
-internal import PeerCacheTransport
+internal import PeerCacheEngine
+internal import PeerCacheRegions
+internal import PeerCacheQuorum
 
 /// What a peer knows and counts at one moment.
 public struct PeerSnapshot: Sendable, Hashable, Codable {
@@ -153,39 +150,36 @@ public struct PeerReadiness: Sendable, Hashable, Codable {
 extension CachePeer {
     /// What this peer knows and counts now. O(members + slots); for dashboards and tests.
     public func snapshot() -> PeerSnapshot {
-        let routing = core.table.routing, memory = core.store.memory, view = routing.view
-        let owned = routing.placement.slotCounts(rank: 0), slots = core.replicator.counts
+        let routing = cluster.routing, memory = engine.store.memory, view = routing.view
+        let owned = routing.placement.slotCounts(rank: 0), slots = engine.replicator.counts
         return PeerSnapshot(
-            id: core.me.description, cluster: core.configuration.cluster,
+            id: cluster.me.description, cluster: configuration.cluster,
             members: (view?.members ?? []).map { member in
                 PeerSnapshot.Member(
                     id: member.record.id.description, address: member.record.address.description, name: member.record.name,
                     status: "\(member.status)", ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0)
             },
             memberCount: view?.placed.count ?? 0, placementDigest: routing.digest,
-            caches: Dictionary(uniqueKeysWithValues: core.caches.map { ($0.name, PeerSnapshot.Cache($0)) }),
+            caches: Dictionary(uniqueKeysWithValues: engine.caches.all.map { ($0.name, PeerSnapshot.Cache($0)) }),
             storeBytes: memory.counted, storeBytesMax: memory.limit,
             entries: memory.entries, evictions: UInt64(memory.evictions), expiries: UInt64(memory.expiries),
-            nearEntries: core.near.usage.entries,
-            invalidationsSent: core.counters.value(.invalidationsSent), invalidationsReceived: core.counters.value(.invalidationsReceived),
-            invalidationGaps: core.counters.value(.invalidationGaps), sharersDisplaced: core.counters.value(.sharersDisplaced),
-            journalEntries: core.journal.count, journalOverflows: core.counters.value(.journalOverflows),
+            nearEntries: engine.coherence.near.usage.entries,
+            invalidationsSent: cluster.counters.value(.invalidationsSent),
+            invalidationsReceived: cluster.counters.value(.invalidationsReceived),
+            invalidationGaps: cluster.counters.value(.invalidationGaps), sharersDisplaced: cluster.counters.value(.sharersDisplaced),
+            journalEntries: engine.writes.journal.count, journalOverflows: cluster.counters.value(.journalOverflows),
             slotsUnsettled: slots.unsettled, slotsOwed: slots.owed, slotsDirty: slots.dirty,
-            slotsSilent: core.voters.silentCount, loadersRunning: core.loaders.count,
-            regions: (core.regions?.links ?? []).map { PeerSnapshot.Region($0, at: core.milliseconds) },
-            peerRequests: core.counters.value(.peerRequests),
-            peerErrors: core.counters.value(.peerErrors))
+            slotsSilent: voters.silentCount, loadersRunning: engine.loaders.count,
+            regions: (regions?.links ?? []).map { PeerSnapshot.Region($0.status) },
+            peerRequests: cluster.counters.value(.peerRequests),
+            peerErrors: cluster.counters.value(.peerErrors))
     }
 
     /// Whether this peer takes part: it runs, it is connected to every member that holds slots, and it has fetched the values of its own
     /// slots.
-    public var readiness: PeerReadiness { PeerReadiness(core, transport) }
-}
-
-extension PeerReadiness {
-    init(_ core: LocalPeer, _ transport: PeerTransport) {
+    public var readiness: PeerReadiness {
         var reasons: [String] = []
-        let phase = core.life.now, routing = core.table.routing
+        let phase = cluster.life.now, routing = cluster.routing
         switch phase {
         case .idle: reasons.append("`run()` has not been called")
         case .starting: reasons.append("the peer is starting")
@@ -194,17 +188,16 @@ extension PeerReadiness {
         case .stopped: reasons.append("the peer has stopped")
         }
         if routing.view == nil { reasons.append("no member list yet") }
-        for value in core.everywhere.withLock({ $0.all }) where value.ageMilliseconds == nil {
+        for value in everywhereValues.all where value.ageMilliseconds == nil {
             reasons.append("no value yet of \"\(value.name)\"")
         }
-        if core.isObserver {
-            if core.directory.all().isEmpty { reasons.append("no connection to any peer") }
+        if cluster.isObserver {
+            if cluster.directory.all().isEmpty { reasons.append("no connection to any peer") }
             if routing.placement.isEmpty { reasons.append("no peer that holds slots is known") }
-            self.init(isReady: reasons.isEmpty, reasons: reasons)
-            return
+            return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
         }
         if routing.view != nil, routing.placement.isEmpty { reasons.append("no peer holds slots: all have weight 0 or are leaving") }
-        for member in routing.view?.placed ?? [] where member.id != core.me && core.directory.connection(to: member.id) == nil {
+        for member in routing.view?.placed ?? [] where member.id != cluster.me && cluster.directory.connection(to: member.id) == nil {
             reasons.append("no connection to peer \(member.id)")
         }
         switch transport.solitude {
@@ -219,30 +212,29 @@ extension PeerReadiness {
         case .undiscovered: reasons.append("`discovery` has not answered yet: the log says why")
         case .foreign(let address, let reason): reasons.append("no other peer was found, and \(address) answers: \(reason.advice)")
         }
-        let needed = core.caches.compactMap { $0.scheme?.votersMin }.max() ?? 0, placed = routing.placement.members.count
+        let needed = engine.caches.all.compactMap { $0.scheme?.votersMin }.max() ?? 0, placed = routing.placement.members.count
         if placed > 0, placed < needed { reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)") }
-        if case .running = phase, routing.myIndex != nil, core.lease.hasLapsed {
+        if case .running = phase, routing.myIndex != nil, engine.replicator.lease.hasLapsed {
             reasons.append("this peer is not in contact with a majority of its cluster")
         }
-        let slots = core.replicator.counts
+        let slots = engine.replicator.counts
         if slots.unsettled > 0 { reasons.append("\(slots.unsettled) slots are being fetched from other peers") }
-        let silent = core.voters.silentCount
+        let silent = voters.silentCount
         if silent > 0 { reasons.append("this peer does not vote yet on \(silent) slots of strict caches") }
         if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a copy that missed a write and has not been told") }
-        self.init(isReady: reasons.isEmpty, reasons: reasons)
+        return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
     }
 }
 
 extension PeerSnapshot.Region {
-    init(_ link: RegionLink, at now: Int64) {
-        let status = link.status(at: now)
-        self.init(name: link.name, isReached: status.isReached, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+    init(_ status: RegionLink.Status) {
+        self.init(name: status.name, isReached: status.isReached, behindMilliseconds: status.behind, keysWaiting: status.waiting)
     }
 }
 
 extension PeerSnapshot.Cache {
     init(_ cache: UntypedCache) {
-        let counters = cache.counters, usage = cache.peer.store.usage(of: cache.index)
+        let counters = cache.counters, usage = cache.store.usage(of: cache.index)
         self.init(
             nearHits: counters.value(.nearHits), nearSamples: counters.value(.nearSamples), nearStale: counters.value(.nearStale),
             ownHits: counters.value(.ownHits), peerHits: counters.value(.peerHits),

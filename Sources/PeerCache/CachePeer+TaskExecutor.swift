@@ -10,7 +10,7 @@ extension CachePeer {
     ///
     /// Only for code that never blocks its thread and computes little: whatever else uses the same event loop waits meanwhile, other peers' requests
     /// included (<doc:Inside#Calls-without-a-change-of-threads>). Each use of this property gives the next event loop.
-    public var taskExecutor: any TaskExecutor { EventLoopExecutor(eventLoop: core.configuration.eventLoopGroup.next()) }
+    public var taskExecutor: any TaskExecutor { EventLoopExecutor(eventLoop: configuration.eventLoopGroup.next()) }
 }
 
 private final class EventLoopExecutor: TaskExecutor {

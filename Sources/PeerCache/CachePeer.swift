@@ -1,20 +1,30 @@
-internal import Logging
+package import PeerCacheEngine
 public import NIOCore
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheTransport
 public import ServiceLifecycle
+internal import PeerCacheQuorum
+internal import PeerCacheRegions
+internal import PeerCacheTier
 
 /// One peer of the cluster: this process's part of every cache.
 ///
 /// Give it to a `ServiceGroup`, before the servers that use its caches, or call ``run()`` in a task of your own, and ``stop()`` at the
 /// end. Several peers can live in one process.
 public final class CachePeer: Service, Sendable {
-    let core: LocalPeer
+    let configuration: CachePeerConfiguration
+    let hashKey: HashKey
+    let engine: Engine
+    let voters: VoterDriver
+    /// Nil if there is no tier, or if this peer is an observer. The same holds for the regions.
+    let tier: Tier?
+    let regions: Regions?
+    let everywhereValues: EverywhereValues
+    let broadcast = EventBroadcast()
+    let metrics: PeerMetrics
+    package var cluster: Cluster { engine.cluster }
     /// Another one when the peer takes a new id.
     let identity: Lock<Identity>
-    /// Outlives an id, as it knows what has been reported. While the peer runs, the task of ``run()`` has it.
-    let housekeeping: Lock<Housekeeping>
+    /// The number of refused loads that has been logged for each cache, and when that was last done.
+    let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
     /// Draws a new id.
     let draw: @Sendable () -> PeerID
 
@@ -36,42 +46,83 @@ public final class CachePeer: Service, Sendable {
         draw: @escaping @Sendable () -> PeerID = { .random() }
     ) throws {
         let validated = try configuration.validated(me: me)
-        core = try LocalPeer(configuration: configuration, validated: validated, me: me, clock: clock)
-        identity = Lock(Self.identity(validated.transport, core))
-        housekeeping = Lock(Housekeeping(core: core))
-        self.draw = draw
-        core.metrics.reporter?.announce(MetricSource(core, transport))
+        (self.configuration, hashKey, self.draw) = (configuration, validated.hashKey, draw)
+        let store: ByteStore
+        do { store = try ByteStore(limit: validated.storeBytes, policy: configuration.eviction.kind, shards: nil) } catch {
+            throw PeerCacheError(.invalidConfiguration, "memory: \(error)", underlying: error)
+        }
+        let cluster = Cluster(
+            name: configuration.cluster, me: me, isObserver: configuration.role == .observer, requestTimeout: configuration.requestTimeout,
+            valueBytesMax: validated.valueBytesMax, valueLimit: configuration.describeValueLimit(validated.valueBytesMax), clock: clock,
+            logger: configuration.logger)
+        let engine = Engine(
+            cluster: cluster, store: store, memoryBytes: configuration.memory.bytes, loadsMax: configuration.limits.loadsMax,
+            isolationTimeout: configuration.isolationTimeout, replica: validated.replica, gossip: validated.transport.gossip)
+        self.engine = engine
+
+        let caches = engine.caches, callers = engine.callers, outboxBytes = max(1 << 20, min(configuration.memory.bytes / 16, 16 << 20))
+        voters = VoterDriver(cluster: cluster, caches: caches, replicator: engine.replicator, configuration: validated.voters) {
+            [weak updater = engine.updater] in updater?.cachesChanged(isStrict: true)
+        }
+        tier = try (cluster.isObserver ? nil : configuration.tier).map {
+            Tier(
+                try $0.makeStore(configuration), keepFor: $0.keepFor, timeout: $0.timeout, outboxBytes: outboxBytes, cluster: cluster,
+                caches: caches,
+                replicator: engine.replicator)
+        }
+        let links = configuration.otherRegions.sorted { $0.key < $1.key }.map { name, discovery in
+            RegionLink(name, cluster: cluster, caches: caches, outboxBytes: outboxBytes) {
+                try CachePeer(configuration: configuration.observer(of: name, discovery))
+            }
+        }
+        regions = cluster.isObserver || links.isEmpty ? nil : Regions(links, cluster: cluster)
+        everywhereValues = EverywhereValues(callers: callers)
+        metrics = PeerMetrics(configuration, cluster: cluster, hotKeys: engine.hotKeys)
+
+        identity = Lock(Self.identity(validated.transport, cluster, engine.makeRequestHandler(), broadcast))
+
+        let hosting = CacheHosting(caches: caches, links: engine.links) { [weak self] name, options, types in
+            cluster.isObserver ? nil : self?.register(name, options: options, types: types, loader: nil)
+        }
+        let plugins: [(any Plugin)?] = [
+            hosting, voters, VoterServer(voters: voters, callers: callers, hashKey: hashKey), LockServer(callers: callers), tier, regions,
+            RegionServer(cluster: cluster, caches: caches, callers: callers, store: store, coherence: engine.coherence, regions: regions),
+            everywhereValues, StatusServer(callers: callers) { [weak self] in self?.statusJSON },
+        ]
+        plugins.forEach(engine.plugins.add)
+        metrics.reporter?.announce(figures)
     }
 
-    static func identity(_ configuration: TransportConfiguration, _ core: LocalPeer) -> Identity {
+    static func identity(
+        _ configuration: TransportConfiguration, _ cluster: Cluster, _ handler: any PeerRequestHandler, _ broadcast: EventBroadcast
+    ) -> Identity {
         let (returns, hasReturned) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let (duplicates, isDuplicate) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let transport = PeerTransport(
-            configuration, clock: core.clock, directory: core.directory, requestHandler: RequestServer(peer: core).traced,
+            configuration, clock: cluster.clock, directory: cluster.directory, requestHandler: handler,
             onEvent: { event, view in
                 switch event {
                 case .selfRefuted: hasReturned.yield()
                 case .duplicateIdentity: isDuplicate.yield()
                 default: break
                 }
-                MembershipLog.write(event, view, core.clock, to: core.logger)
+                MembershipLog.write(event, view, cluster.clock, to: cluster.logger)
                 guard let event = PeerEvent(event) else { return }
-                core.events.send(event) {
+                broadcast.send(event) {
                     (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) }
                 }
             })
         return Identity(transport: transport, returns: returns, duplicates: duplicates)
     }
 
-    // The caches and `core` refer to each other. A `Cache` that the application still has keeps its own part alive.
-    deinit { core.releaseCaches() }
+    deinit { engine.caches.close() }
 
     /// This peer's id: 32 hexadecimal digits, new at every start; another one after ``PeerEvent/duplicateIdentity(old:new:)``.
-    public var id: String { core.me.description }
+    public var id: String { cluster.me.description }
 
     /// The address that other peers dial, as `host:port`; nil until the peer listens, and always nil for an observer. If `bind.port` is 0,
     /// the port changes when the peer draws a new id.
-    public var address: String? { transport.view.flatMap { $0.member(core.me)?.record.address.description } }
+    public var address: String? { transport.view.flatMap { $0.member(cluster.me)?.record.address.description } }
 
     var transport: PeerTransport { identity.withLock { $0.transport } }
 
@@ -126,13 +177,13 @@ public final class CachePeer: Service, Sendable {
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(), batch: Int,
         loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
     ) -> Cache<Key, Value> {
-        let countMax = max(1, min(batch, 10_000)), batcher = LoadBatcher(countMax: countMax, core.batches, loader)
+        let countMax = max(1, min(batch, 10_000)), batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
         var erased = ErasedLoader(tagNames(name), codec, comparesOld: false, decides: true) { key, _ in try await batcher.load(key) }
         (erased.batch, erased.batcher) = (countMax, batcher)
         return register(name, codec, options, erased)
     }
 
-    private func tagNames(_ cache: String) -> TagNames { TagNames(cache: cache, secret: core.hashKey.hashSecret(cache: cache)) }
+    private func tagNames(_ cache: String) -> TagNames { TagNames(cache: cache, secret: hashKey.hashSecret(cache: cache)) }
 
     private func register<Key: CacheKey, Value: Sendable>(
         _ name: String, _ codec: ValueCodec<Value>, _ options: CacheOptions, _ loader: ErasedLoader?
@@ -141,7 +192,7 @@ public final class CachePeer: Service, Sendable {
             key: String(reflecting: Key.self), value: String(reflecting: Value.self), codec: codec.name,
             isVersioned: codec.isVersioned, local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)])
         types.hasObjects = ValueType.hasObjects(Value.self)
-        return Cache(core: core.register(name, options: options, types: types, loader: loader), codec: codec)
+        return Cache(core: register(name, options: options, types: types, loader: loader), codec: codec)
     }
 }
 

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheEngine
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials

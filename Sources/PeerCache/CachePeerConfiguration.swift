@@ -2,8 +2,7 @@ public import Logging
 public import CoreMetrics
 public import NIOCore
 internal import NIOPosix
-internal import PeerCacheMembership
-internal import PeerCacheStore
+internal import PeerCacheEngine
 
 /// Settings of a ``CachePeer``. Every property has a default; if a setting is invalid, `CachePeer.init` throws an error with the reason.
 public struct CachePeerConfiguration: Sendable {
@@ -126,6 +125,13 @@ public struct CachePeerConfiguration: Sendable {
 
     /// Settings with their defaults.
     public init(cluster: String) { self.cluster = cluster }
+
+    /// Says which setting determines the size limit of values, for error messages.
+    func describeValueLimit(_ limit: Int) -> String {
+        limit == limits.valueBytesMax
+            ? "the limit is \(limit): raise \(names.valueBytesMax) on all peers"
+            : "the limit is \(limit), an eighth of the store, which has three quarters of \(names.memory): raise \(names.memory) on all peers"
+    }
 }
 
 extension CachePeerConfiguration {

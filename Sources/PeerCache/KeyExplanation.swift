@@ -1,9 +1,4 @@
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheNearCache
-internal import PeerCacheProtocol
-internal import PeerCacheStore
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 /// Where a key lives and how fresh it is, as one peer sees it.
 public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertible {
@@ -49,50 +44,75 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
     }
 }
 
-extension UntypedCache {
-    func explain(_ key: HashedKey) async throws -> KeyExplanation {
-        let routing = peer.table.routing
-        let hash = key.hash, owner = routing.owner(hash)
-        var explanation = KeyExplanation(
-            slot: Slot(hash: hash).index, owner: owner?.description, isOwnedHere: owner == peer.me,
-            replicas: routing.holders(hash, copies: options.copies).map(\.description), isHeld: false, hasNearCopy: false)
-        explanation.ownerAddress = owner.flatMap { routing.view?.member($0)?.record.address.description }
-        explanation.hasNearCopy = key.withView {
-            peer.near.object(hash: hash, cache: index.value, key: $0.bytes, nowMilliseconds: ClusterClock.monotonicMilliseconds) != nil
+extension KeyExplanation {
+    /// Asks the key's replicas in turn, beginning with its owner, until one answers.
+    init(of key: HashedKey, in cache: UntypedCache) async throws {
+        let cluster = cache.cluster, routing = cluster.routing, deadline = cluster.makeDeadline()
+        let owner = routing.owner(key.hash), holders = routing.holders(key.hash, copies: cache.options.copies)
+        let hasNearCopy = key.withView {
+            cache.near.object(hash: key.hash, cache: cache.index.value, key: $0.bytes, nowMilliseconds: ClusterClock.monotonicMilliseconds)
+                != nil
         }
-        explanation.lastRead = trail.last(hash)
-
-        var held: (stamp: Stamp, ttl: UInt64?)?
-        let deadline = peer.makeDeadline()
-        for holder in routing.holders(hash, copies: options.copies) {
-            if holder == peer.me {
-                let info = key.withView(heldInfo)
-                if let info, !info.isTombstone, !peer.isOver(info.expiry) {
-                    held = (info.stamp, millisecondsLeft(info))
-                } else {
-                    explanation.lastEvent = KeyEvent(lastLoss(key), stamp: info?.stamp ?? .zero, at: holder, routing)
-                }
-            } else {
-                switch await call(holder, .inspect, about: key.bytes, patience: Patience(deadline)) {
-                case .success(let response) where response.status == .ok: held = (response.stamp, response.ttlMilliseconds)
-                case .success(let response):
-                    let loss = response.miss.map { KeyLoss(reason: MissReason($0), millisecondsAgo: response.ttlMilliseconds) }
-                    explanation.lastEvent = loss.flatMap { KeyEvent($0, stamp: response.stamp, at: holder, routing) }
-                case .failure(.cancelled): throw CancellationError()
-                case .failure: continue
-                }
+        self.init(
+            slot: key.slot.index, owner: owner?.description,
+            ownerAddress: owner.flatMap { routing.view?.member($0)?.record.address.description },
+            isOwnedHere: owner == routing.me, replicas: holders.map(\.description), isHeld: false, hasNearCopy: hasNearCopy,
+            lastRead: cache.trail.last(key.hash).map(ReadSource.init))
+        for holder in holders where answeredBy == nil {
+            let response =
+                holder == routing.me
+                ? .inspected(cache.inspect(key))
+                : await cluster.call(holder, cache.message(.inspect, key: key.bytes), patience: Patience(deadline))
+            switch response {
+            case .inspected(.stored(let stamp, let ttl)):
+                isHeld = true
+                self.stamp = "\(stamp.milliseconds).\(stamp.clock & 0xFFFF)@\(String(stamp.origin, radix: 16))"
+                ageMilliseconds = Int64(clamping: cluster.milliseconds) - Int64(clamping: stamp.milliseconds)
+                ttlLeftMilliseconds = ttl.map { Int64(clamping: $0) }
+                lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)
+            case .inspected(.missing(let miss?, let age, let removal)):
+                let peer = miss == .expired || miss == .evicted ? holder : miss == .removed ? routing.view?.peer(of: removal) : nil
+                lastEvent = KeyEvent(loss: MissReason(miss), millisecondsAgo: age.map { Int64(clamping: $0) }, peer: peer?.description)
+            case .unanswered(.cancelled): throw CancellationError()
+            case .unanswered: continue
+            default: break
             }
-            explanation.answeredBy = holder.description
-            break
+            answeredBy = holder.description
         }
-        if let (stamp, ttl) = held {
-            explanation.isHeld = true
-            explanation.stamp = "\(stamp.milliseconds).\(stamp.clock & 0xFFFF)@\(String(stamp.origin, radix: 16))"
-            explanation.ageMilliseconds = Int64(clamping: peer.clock.reading() >> 16) - Int64(clamping: stamp.milliseconds)
-            explanation.ttlLeftMilliseconds = ttl.map { Int64(clamping: $0) }
-            explanation.lastEvent = KeyEvent(
-                loss: nil, millisecondsAgo: explanation.ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)
-        }
-        return explanation
+    }
+}
+
+extension MembershipView {
+    /// Who minted a stamp, if it is a member or has been within the last day.
+    fileprivate func peer(of stamp: Stamp) -> PeerID? {
+        stamp == .zero ? nil : members.first { $0.record.id.originTag == stamp.origin }?.record.id
+    }
+}
+
+/// What happened to a key last.
+public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
+    /// Why no value is held; nil: one was written or loaded, and is held.
+    public var loss: MissReason?
+    /// Milliseconds since the event. For values that expired or were evicted it is an estimate, sometimes only a lower bound. Nil: not
+    /// known.
+    public var millisecondsAgo: Int64?
+    /// Id of the peer through which it happened: the one that ordered the write or removal, or that dropped the value. Nil: that peer is
+    /// gone, or is not known, as after a removal by tag.
+    public var peer: String?
+
+    /// For people, without the peer.
+    public var description: String {
+        let what =
+            switch loss {
+            case nil: "written"
+            case .neverHeld?: "never held, as far as known"
+            case .expired?: "expired"
+            case .evicted?: "evicted for want of memory"
+            case .removed?: "removed"
+            case .removedByTag?: "removed with a tag"
+            case .undecodable?: "not to be decoded"
+            case .ownerLost?: "lost with the peers that held it"
+            }
+        return what + (millisecondsAgo.map { " \($0) ms ago" } ?? "")
     }
 }

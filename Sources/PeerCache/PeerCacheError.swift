@@ -1,18 +1,11 @@
+package import PeerCacheEngine
+
 /// The one error type of the library. A miss is `nil`, never an error. A loader that ran in this process throws its own error, and a cancelled
 /// task `CancellationError`.
 public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
     /// What went wrong. New codes may be added; compare with `==`.
     public struct Code: Sendable, Hashable, CustomStringConvertible {
-        /// In place of codes, to count by.
-        enum Kind: Int, CaseIterable, Sendable {
-            case invalidConfiguration, notRunning, alreadyRunning, addressUnavailable, keyTooLong, valueTooLarge, incompatibleCache
-            case loadFailed, loadTimedOut, encodingFailed, overloaded, indeterminate, quorumUnavailable, peerUnreachable
-            case duplicateIdentity, shuttingDown, ambiguousKeys
-
-            /// Those that operations of caches throw; the others come from `run()`.
-            static let ofOperations = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }
-        }
-        let kind: Kind
+        let kind: ErrorKind
 
         /// A setting is impossible. The message names it, its value and what is allowed.
         public static let invalidConfiguration = Code(kind: .invalidConfiguration)
@@ -76,8 +69,23 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
     }
 
     /// Code, message and underlying error.
-    public var description: String {
-        let reason = underlying.map { "\($0)" } ?? ""
-        return "PeerCacheError.\(code): \(message)" + (reason.isEmpty || message.contains(reason) ? "" : " (\(reason))")
+    public var description: String { EngineError(kind, message, underlying: underlying).description }
+}
+
+extension PeerCacheError: CodedError {
+    package var kind: ErrorKind { code.kind }
+
+    /// Returns the error that the application gets. Every public function that can throw an engine's error passes it through here.
+    static func converting(_ error: any Error) -> any Error {
+        guard let error = error as? EngineError else { return error }
+        return PeerCacheError(
+            Code(kind: error.kind), error.message, underlying: error.underlying.map(converting), file: error.file, line: error.line)
     }
+
+    static func converting<Result>(_ body: () async throws -> Result) async throws -> Result {
+        do { return try await body() } catch { throw converting(error) }
+    }
+
+    /// Counts the failure of an operation in the cache's metrics, and converts the error.
+    static func reporting(_ error: any Error, in cache: UntypedCache) -> any Error { converting(cache.failed(error)) }
 }

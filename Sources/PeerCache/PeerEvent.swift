@@ -1,5 +1,4 @@
-internal import PeerCacheCore
-internal import PeerCacheMembership
+internal import PeerCacheEngine
 
 /// Something that happened to the membership, as this peer sees it. See ``CachePeer/events``.
 public enum PeerEvent: Sendable, Hashable {
@@ -112,5 +111,5 @@ extension CachePeer {
     ///
     /// Up to 1,024 events wait for a slow reader. If there are more, one ``PeerEvent/snapshot(_:)`` replaces all waiting events, and later
     /// events follow it.
-    public var events: AsyncStream<PeerEvent> { core.events.subscribe() }
+    public var events: AsyncStream<PeerEvent> { broadcast.subscribe() }
 }

@@ -1,5 +1,6 @@
 public import PeerCache
 internal import PeerCacheCore
+internal import PeerCacheTier
 
 /// What is wrong with a ``TierStore``.
 public struct TierStoreProblem: Error, Sendable, CustomStringConvertible {

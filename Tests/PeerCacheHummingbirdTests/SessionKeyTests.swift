@@ -8,6 +8,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Whoever knows the id of a session is logged in.
 @Suite(.timeLimit(.minutes(2))) struct SessionKeyTests {
@@ -41,7 +42,7 @@ import Testing
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
             let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, silent = cluster.peers[2]
             try await cluster.settle()
-            let cache = ByteCache(silent, "persist").core, routing = silent.core.table.routing
+            let cache = ByteCache(silent, "persist").core, routing = silent.cluster.table.routing
             /// Ids by whether the silent peer owns their hashes; it owns the ids themselves if it does not.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
@@ -87,7 +88,7 @@ import Testing
                 #expect(try await drivers[0].get(key: String(decoding: key, as: UTF8.self), as: String.self) == nil)
             }
             for peer in peers {
-                let status = try #require(peer.core.metrics.recent.json(peer.core, peer.transport))
+                let status = try #require(peer.metrics.recent.json(peer.figures))
                 let text = String(decoding: status, as: UTF8.self)
                 #expect(text.contains("\"persist\"") && !text.contains(id) && text.contains("\"hotKeys\":[]"))
             }

@@ -6,6 +6,7 @@ import Testing
 import WireSamples
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// What `getMany` makes of the keys that it is given.
 @Suite struct KeyListTests {

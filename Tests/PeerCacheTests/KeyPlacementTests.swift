@@ -4,6 +4,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Where keys go. Instances of the old and the new revision must agree on it during a deploy: when it changes, `SettingsFingerprint.placementRule`
 /// must as well, and they refuse each other.

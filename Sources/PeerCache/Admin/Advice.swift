@@ -1,8 +1,5 @@
-internal import Logging
+internal import PeerCacheEngine
 internal import PeerCacheAdmin
-internal import PeerCacheCore
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
 
 extension CachePeerConfiguration {
     /// A setting that costs something, as measured in the running cluster. It is among the first lines of the admin page, and once in the log of one peer.
@@ -20,15 +17,13 @@ extension CachePeerConfiguration {
     }
 }
 
-extension LocalPeer {
-    /// In rounds of ``Housekeeping``: ten minutes.
-    static let adviceRounds = 6000
+extension CachePeer {
 
     /// Logs what the admin page advises, each once. One peer does it for the cluster: the owner of the first slot.
-    func logAdvice(_ transport: PeerTransport) {
-        guard let first = Slot(index: 0), table.routing.placement.owner(of: first) == me else { return }
-        _ = tasks.start {
-            let status = await self.metrics.collector.status(self, transport)
+    func logAdvice() {
+        guard let first = Slot(index: 0), cluster.routing.placement.owner(of: first) == cluster.me else { return }
+        cluster.tasks.start {
+            let status = await self.clusterStatus()
             for finding in status.advice(without: status.silenced) {
                 guard let advice = finding.advice, self.metrics.advised.withLock({ $0.insert(finding.title).inserted }) else { continue }
                 self.logger.notice(

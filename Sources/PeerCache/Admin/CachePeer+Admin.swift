@@ -1,36 +1,38 @@
-internal import NIOCore
+internal import PeerCacheEngine
 internal import PeerCacheAdmin
-internal import PeerCacheCore
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
 
 extension CachePeer {
     /// Where the admin port listens, as `host:port`; nil: it does not (``CachePeerConfiguration/admin``), or the peer does not run.
     public var adminAddress: String? {
-        guard let settings = core.configuration.admin, let port = core.metrics.server.withLock({ $0 })?.port else { return nil }
+        guard let settings = configuration.admin, let port = metrics.server.withLock({ $0 })?.port else { return nil }
         return PeerAddress(host: settings.host, port: UInt16(port)).description
     }
 
     /// Does something with the admin port open, if there is to be one.
     func withAdmin(_ body: () async throws -> Void) async throws {
         // If the event loops have been shut down, nothing can listen: `body` says so.
-        guard let settings = core.configuration.admin, await core.configuration.eventLoopGroup.next().perform({}) else {
+        guard let settings = configuration.admin, await configuration.eventLoopGroup.next().perform({}) else {
             return try await body()
         }
         let server = AdminServer(source: PeerAdminSource(peer: self), token: settings.token)
-        do { try await server.start(host: settings.host, port: settings.port, group: core.configuration.eventLoopGroup) } catch {
+        do { try await server.start(host: settings.host, port: settings.port, group: configuration.eventLoopGroup) } catch {
             throw PeerCacheError(
                 .addressUnavailable,
                 "admin: cannot listen at \(settings.host), port \(settings.port); use a port that no other process has, and an address of this machine",
                 underlying: error)
         }
-        core.metrics.server.withLock { $0 = server }
+        metrics.server.withLock { $0 = server }
         let result: Result<Void, any Error>
         do { result = .success(try await body()) } catch { result = .failure(error) }
-        core.metrics.server.withLock { $0 = nil }
+        metrics.server.withLock { $0 = nil }
         await server.stop()
         try result.get()
     }
+
+    /// This peer's status, or nil if it does not listen.
+    var statusJSON: [UInt8]? { cluster.life.transport == nil ? nil : metrics.recent.json(figures) }
+
+    func clusterStatus() async -> ClusterStatus { await metrics.collector.status { self.metrics.recent.status(self.figures) } }
 }
 
 /// Supplies the admin port with the state of a peer.
@@ -38,21 +40,21 @@ private struct PeerAdminSource: AdminDataSource {
     let peer: CachePeer
 
     var isReady: Bool { peer.readiness.isReady }
-    var cacheNames: [String] { peer.core.caches.map(\.name) }
+    var cacheNames: [String] { peer.engine.caches.all.map(\.name) }
 
     func metrics() -> (contentType: String, body: ByteBuffer) {
-        (MetricsPage.contentType, MetricsPage.text(MetricSource(peer.core, peer.transport)))
+        (MetricsPage.contentType, MetricsPage.text(peer.figures))
     }
 
-    func clusterStatus() async -> ClusterStatus { await peer.core.metrics.collector.status(peer.core, peer.transport) }
+    func clusterStatus() async -> ClusterStatus { await peer.clusterStatus() }
 
-    func keysAreSecret(in cache: String) -> Bool { peer.core.cache(named: cache)?.keysAreSecret == true }
+    func keysAreSecret(in cache: String) -> Bool { peer.engine.caches[cache]?.keysAreSecret == true }
 
     func report(key: [UInt8], in name: String) async throws(KeyProblem) -> KeyReport {
-        guard let cache = peer.core.caches.first(where: { $0.name == name }) else { throw .unknownCache }
+        guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
         let found: KeyExplanation
-        do { found = try await cache.explain(cache.key(key)) } catch {
-            throw KeyProblem(message: (error as? PeerCacheError)?.message ?? "\(error)")
+        do { found = try await KeyExplanation(of: cache.key(key), in: cache) } catch {
+            throw KeyProblem(message: error.coded?.message ?? "\(error)")
         }
         return KeyReport(
             slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isHeld: found.isHeld,
@@ -76,18 +78,16 @@ extension KeyReport.Source {
     }
 }
 
-extension RequestServer {
-    /// Tells another peer's admin page how this one is.
-    func tellStatus(_ request: WireRequest, _ reply: Reply) {
-        start(reply) { [peer] in
-            guard let transport = peer.life.transport, let status = peer.metrics.recent.json(peer, transport) else {
-                return reply.refuse(.shuttingDown)
-            }
-            status.withUnsafeBytes { bytes in
-                var response = WireResponse(id: reply.id, status: .ok)
-                response.value = bytes
-                reply.connection.respond(response)
-            }
+/// Answers the admin pages of other peers.
+struct StatusServer: Plugin {
+    let callers: RemoteCallers
+    let json: @Sendable () -> [UInt8]?
+
+    func answer(_ message: IncomingMessage) -> Bool {
+        guard case .status = message.request else { return false }
+        callers.start(message.reply) { [reply = message.reply] in
+            reply.send(json().map { .body(ByteBuffer(bytes: $0)) } ?? .refused(.shuttingDown))
         }
+        return true
     }
 }

@@ -1,9 +1,5 @@
-internal import NIOCore
+internal import PeerCacheEngine
 internal import PeerCacheAdmin
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -21,8 +17,16 @@ final class ClusterCollector: Sendable {
     private static let patience = Patience(.milliseconds(800))
     /// An answer has up to 256 KiB.
     private static let askedAtOnceMax = 64
+    private let configuration: CachePeerConfiguration
+    private let cluster: Cluster
+    private let redisPorts: RedisPortMonitor
 
-    func status(_ core: LocalPeer, _ transport: PeerTransport) async -> ClusterStatus {
+    init(_ configuration: CachePeerConfiguration, cluster: Cluster, redisPorts: RedisPortMonitor) {
+        (self.configuration, self.cluster, self.redisPorts) = (configuration, cluster, redisPorts)
+    }
+
+    /// - Parameter own: Returns the status of this peer.
+    func status(own: @escaping @Sendable () -> PeerStatus) async -> ClusterStatus {
         await withCheckedContinuation { continuation in
             let now = ClusterClock.monotonicNanoseconds
             let (fresh, begins): (ClusterStatus?, Bool) = state.withLock { state in
@@ -32,8 +36,8 @@ final class ClusterCollector: Sendable {
             }
             if let fresh { return continuation.resume(returning: fresh) }
             guard begins else { return }
-            let started = core.tasks.start { self.answer(await Self.collect(core, transport)) }
-            if started == nil { answer(Self.status(core, transport, [:])) }
+            let started = cluster.tasks.start { self.answer(self.status(await self.collect(), own)) }
+            if started == nil { answer(status([:], own)) }
         }
     }
 
@@ -46,47 +50,49 @@ final class ClusterCollector: Sendable {
         for one in waiting { one.resume(returning: status) }
     }
 
-    private static func collect(_ core: LocalPeer, _ transport: PeerTransport) async -> ClusterStatus {
-        let answers = await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
-            var rest = core.table.routing.present.makeIterator(), answers: [PeerID: PeerStatus] = [:]
-            func askNext() { if let other = rest.next() { group.addTask { (other, await ask(other, core)) } } }
-            for _ in 0..<askedAtOnceMax { askNext() }
+    private func collect() async -> [PeerID: PeerStatus] {
+        await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
+            var rest = cluster.routing.present.makeIterator(), answers: [PeerID: PeerStatus] = [:]
+            func askNext() { if let other = rest.next() { group.addTask { (other, await self.ask(other)) } } }
+            for _ in 0..<Self.askedAtOnceMax { askNext() }
             while let (other, answer) = await group.next() {
                 answers[other] = answer
                 askNext()
             }
             return answers
         }
-        return status(core, transport, answers)
+
     }
 
-    private static func ask(_ other: PeerID, _ core: LocalPeer) async -> PeerStatus? {
-        guard let response = await core.request(.status, to: other, patience), response.status == .ok,
-            let status = try? JSONDecoder().decode(PeerStatus.self, from: Data(response.value.readableBytesView))
+    private func ask(_ other: PeerID) async -> PeerStatus? {
+        guard case .body(let body) = await cluster.call(other, Message(.status), patience: Self.patience),
+            let status = try? JSONDecoder().decode(PeerStatus.self, from: Data(body.readableBytesView))
         else { return nil }
         return status.bounded
     }
 
-    private static func status(
-        _ core: LocalPeer, _ transport: PeerTransport, _ answers: [PeerID: PeerStatus]
+    private func status(
+        _ answers: [PeerID: PeerStatus], _ own: () -> PeerStatus
     ) -> ClusterStatus {
-        let routing = core.table.routing, owned = routing.placement.slotCounts(rank: 0), now = core.clock.reading() >> 16
-        func seconds(since clock: UInt64) -> Int? { clock == 0 ? nil : Int(clamping: (now - min(now, clock >> 16)) / 1000) }
+        let routing = cluster.routing, owned = routing.placement.slotCounts(rank: 0), now = cluster.milliseconds
+        func seconds(since clock: UInt64) -> Int? {
+            clock == 0 ? nil : Int(clamping: (now - min(now, Stamp(clock: clock, origin: 0).milliseconds)) / 1000)
+        }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
             let gone = member.status.isPresent ? nil : seconds(since: member.since) ?? .max
             if let gone, gone > ClusterStatus.goneSecondsMax { return nil }
-            let isMe = member.record.id == core.me
+            let isMe = member.record.id == cluster.me
             return ClusterStatus.Member(
                 id: member.record.id.description, name: member.record.name, address: member.record.address.description,
                 zone: member.record.zone, status: member.status, cause: member.cause, goneSeconds: gone,
                 seconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
-                told: isMe ? core.metrics.recent.status(core, transport) : answers[member.record.id])
+                told: isMe ? own() : answers[member.record.id])
         }
         return ClusterStatus(
-            cluster: core.configuration.cluster, me: core.me.description, isObserver: core.isObserver, members: members,
-            silenced: Set(core.configuration.silencedAdvice.compactMap { AdviceKind(rawValue: $0.rawValue) }),
-            memorySetting: core.configuration.names.memory,
-            observerRedisClients: core.isObserver ? core.metrics.redisPorts.recent : nil)
+            cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,
+            silenced: Set(configuration.silencedAdvice.compactMap { AdviceKind(rawValue: $0.rawValue) }),
+            memorySetting: configuration.names.memory,
+            observerRedisClients: cluster.isObserver ? redisPorts.recent : nil)
     }
 }

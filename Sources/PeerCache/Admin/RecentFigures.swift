@@ -1,11 +1,6 @@
+internal import PeerCacheEngine
 internal import PeerCacheAdmin
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheNearCache
-internal import PeerCacheProtocol
-internal import PeerCacheStore
-internal import PeerCacheTransport
-internal import Synchronization
+internal import PeerCacheRegions
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials
@@ -24,14 +19,13 @@ final class RecentFigures: Sendable {
         var evictions = 0
         var outlook = MemoryOutlook()
 
-        init(_ core: LocalPeer) {
-            let memory = core.store.memory
+        init(_ figures: PeerFigures) {
             nanoseconds = ClusterClock.monotonicNanoseconds
-            caches = core.caches.map(CacheTotals.init)
-            delays = core.metrics.loops.delays.reading(.all).counts
+            caches = figures.caches.map(CacheTotals.init)
+            delays = figures.loopDelays.counts
             processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
-            evictions = memory.evictions
-            outlook = core.store.outlook(memory)
+            evictions = figures.memory.evictions
+            outlook = figures.outlook
         }
     }
 
@@ -50,9 +44,16 @@ final class RecentFigures: Sendable {
     }
     private let state = Lock(State())
     private static let momentsMax = 7
+    private let configuration: CachePeerConfiguration
+    private let hotKeys: HotKeys
+    private let redisPorts: RedisPortMonitor
+
+    init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
+        (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
+    }
     /// What half, the present and double the memory answer of the last minute's reads. Nil: there were none.
-    func hitRatios(_ core: LocalPeer) -> HitRatios? {
-        let now = Moment(core), before = state.withLock { $0.moments.first }
+    func hitRatios(_ figures: PeerFigures) -> HitRatios? {
+        let now = Moment(figures), before = state.withLock { $0.moments.first }
         let gained = now.caches.enumerated().map { index, cache in
             cache.since(before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil })
         }
@@ -64,11 +65,12 @@ final class RecentFigures: Sendable {
     }
 
     /// Every ten seconds.
-    func note(_ core: LocalPeer) {
-        let moment = Moment(core)
+    func note(_ figures: PeerFigures) {
+        hotKeys.age()
+        let moment = Moment(figures)
         state.withLock { state in
             state.began = state.began ?? moment.nanoseconds
-            Self.follow(core.table.routing.digest, moment.nanoseconds, &state)
+            Self.follow(figures.routing.digest, moment.nanoseconds, &state)
             if let last = state.moments.last {
                 let gained = moment.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
                 state.readTrend.append(gained.reduce(0) { $0 + $1.readCount })
@@ -95,10 +97,10 @@ final class RecentFigures: Sendable {
     }
 
     /// As JSON; made once a second at most, whoever asks.
-    func json(_ core: LocalPeer, _ transport: PeerTransport) -> [UInt8]? {
+    func json(_ figures: @autoclosure () -> PeerFigures) -> [UInt8]? {
         let now = ClusterClock.monotonicNanoseconds
         if let told = state.withLock({ $0.told }), now - told.nanoseconds < 1_000_000_000 { return told.bytes }
-        var status = status(core, transport)
+        var status = status(figures())
         guard var data = try? JSONEncoder().encode(status) else { return nil }
         if data.count > WireLimits.chunkBytes {  // names of the greatest length, all of characters that JSON escapes
             (status.cachesLeftOut, status.caches) = (status.cachesLeftOut + status.caches.count, [])
@@ -110,8 +112,8 @@ final class RecentFigures: Sendable {
         return bytes
     }
 
-    func status(_ core: LocalPeer, _ transport: PeerTransport) -> PeerStatus {
-        let now = Moment(core), routing = core.table.routing
+    func status(_ figures: PeerFigures) -> PeerStatus {
+        let now = Moment(figures), routing = figures.routing
         let (before, began, digestSince, failing, useless, readTrend, loadTrend) = state.withLock { state in
             Self.follow(routing.digest, now.nanoseconds, &state)
             return (
@@ -120,9 +122,9 @@ final class RecentFigures: Sendable {
             )
         }
         let window = max(1, Double(now.nanoseconds - (before?.nanoseconds ?? now.nanoseconds)) / 1_000_000_000)
-        let record = routing.view?.member(core.me)?.record
-        let memory = core.store.memory, slots = core.replicator.counts
-        let caches = core.caches.enumerated().map { index, cache in
+        let record = routing.view?.member(routing.me)?.record
+        let memory = figures.memory, slots = figures.slots
+        let caches = figures.caches.enumerated().map { index, cache in
             let totals = index < now.caches.count ? now.caches[index] : CacheTotals(cache)
             return PeerStatus.Cache(
                 cache, totals, since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
@@ -133,38 +135,55 @@ final class RecentFigures: Sendable {
             caches.count <= PeerStatus.cachesMax
             ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
         return PeerStatus(
-            id: core.me.description, name: core.configuration.identity.name, zone: core.configuration.identity.zone,
+            id: routing.me.description, name: configuration.identity.name, zone: configuration.identity.zone,
             address: record?.address.description ?? "", seconds: Int((now.nanoseconds - began) / 1_000_000_000),
-            reasons: PeerReadiness(core, transport).reasons, digest: String(routing.digest, radix: 16),
+            reasons: figures.reasons, digest: String(routing.digest, radix: 16),
             digestSeconds: Int((now.nanoseconds - digestSince) / 1_000_000_000),
             ownedSlots: routing.myIndex.map { routing.placement.slotCounts(rank: 0)[$0] } ?? 0,
-            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: core.voters.silentCount,
-            storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: core.near.usage.entries,
-            connections: core.directory.all().count, plainConnections: core.directory.plainCount, loadersRunning: core.loaders.count,
-            regions: (core.regions?.links ?? []).map { PeerStatus.Region($0, at: core.milliseconds) },
+            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: figures.silentSlots,
+            storeBytes: memory.counted, storeLimit: memory.limit, entries: memory.entries, nearEntries: figures.nearEntries,
+            connections: figures.links.count, plainConnections: figures.plainConnections, loadersRunning: figures.loadersRunning,
+            regions: figures.regions.map(PeerStatus.Region.init),
             residentBytes: ProcessFigures.resident,
             window: window,
             processor: before.map { (now.processorSeconds - $0.processorSeconds) / window },
             loopDelay: zip(now.delays, before?.delays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
             evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
-            caches: chosen, cachesLeftOut: caches.count - chosen.count, hotKeys: hotKeys(core, window: window), readTrend: readTrend,
+            caches: chosen, cachesLeftOut: caches.count - chosen.count, hotKeys: topKeys(figures, window: window), readTrend: readTrend,
             loadTrend: loadTrend,
             hitsLostByHalf: now.outlook.lostByHalf - (before?.outlook.lostByHalf ?? now.outlook.lostByHalf),
             hitsGainedByDouble: now.outlook.gainedByDouble - (before?.outlook.gainedByDouble ?? now.outlook.gainedByDouble),
-            unconfirmedRemovals: core.pendingRemovals.waiting, settings: PeerStatus.Settings(core.configuration),
-            redisClients: core.metrics.redisPorts.recent)
+            unconfirmedRemovals: figures.pendingRemovals, settings: PeerStatus.Settings(configuration),
+            redisClients: redisPorts.recent)
     }
 
-    private func hotKeys(_ core: LocalPeer, window: Double) -> [PeerStatus.HotKey] {
-        let caches = core.cachesByIndex
+    private func topKeys(_ figures: PeerFigures, window: Double) -> [PeerStatus.HotKey] {
+
         // At a steady rate, a count with a half-life of 30 s equals the reads of 30 s / ln 2 = 43.3 s. A peer that started more recently
         // has counted for a shorter time.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
-        return core.metrics.hotKeys.top(20).compactMap { key, share, reads in
-            guard let cache = caches[key.cache], !cache.keysAreSecret else { return nil }
+        return hotKeys.top(20).compactMap { key, share, reads in
+            guard let cache = figures.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
-                cache: cache.name, key: cache.describe(key: key.bytes), share: share, readsPerSecond: reads / seconds)
+                cache: cache.name, key: Self.describe(key: key.bytes, of: cache.types), share: share, readsPerSecond: reads / seconds)
         }
+    }
+
+    /// A key for people: by the cache's key type where that is known, else as the bytes look.
+    static func describe(key bytes: [UInt8], of types: CacheTypes) -> String {
+        let number = bytes.count == 8 ? bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) } : nil
+        if types.key == "Swift.Int", let number { return "\(Int64(bitPattern: number))" }
+        if types.key == "Swift.UInt64", let number { return "\(number)" }
+        if let text = String(validating: bytes, as: UTF8.self), text.isForPeople {
+            let shown = text.unicodeScalars.map { $0.value < 0x20 ? $0.escaped(asASCII: true) : String($0) }.joined()
+            return shown.count > 64 ? shown.prefix(63) + "…" : shown
+        }
+        if let number, number < 1 << 48 { return "\(number)" }
+        let digits = bytes.prefix(32).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+        if bytes.count == 16 {
+            return [digits[0..<4], digits[4..<6], digits[6..<8], digits[8..<10], digits[10..<16]].map { $0.joined() }.joined(separator: "-")
+        }
+        return "0x" + digits.joined() + (bytes.count > 32 ? "…" : "")
     }
 }
 
@@ -184,7 +203,7 @@ private struct CacheTotals: Sendable {
     init(_ cache: UntypedCache) {
         counts = Self.counters.map(cache.counters.value)
         counts[3] = cache.counters.misses
-        evictions = UInt64(max(0, cache.peer.store.evictions(of: cache.index)))
+        evictions = UInt64(max(0, cache.store.evictions(of: cache.index)))
         let gets = cache.metrics.operations.reading(.get), loads = cache.metrics.loadDuration.durations.reading(.all)
         (reads, readNanoseconds) = (gets.counts, gets.nanoseconds)
         (loaders, loadNanoseconds) = (loads.counts, loads.nanoseconds)
@@ -220,7 +239,7 @@ extension PeerStatus.Cache {
     ///   - failingSeconds: for how long loads have failed, as far as known.
     ///   - uselessSeconds: for how long reads have taken longer than loads.
     fileprivate init(_ cache: UntypedCache, _ totals: CacheTotals, since before: CacheTotals?, failingSeconds: Int?, uselessSeconds: Int?) {
-        let gained = totals.since(before), counts = gained.counts, usage = cache.peer.store.usage(of: cache.index)
+        let gained = totals.since(before), counts = gained.counts, usage = cache.store.usage(of: cache.index)
         let options = cache.options
         self.init(
             name: cache.name, isStrict: cache.options.scheme != nil, copies: cache.options.copies, near: counts[0], own: counts[1],
@@ -257,9 +276,8 @@ extension PeerStatus.LoadFailure {
 }
 
 extension PeerStatus.Region {
-    fileprivate init(_ link: RegionLink, at now: Int64) {
-        let status = link.status(at: now)
-        self.init(name: link.name, isReached: status.isReached, behindMilliseconds: status.behind, keysWaiting: status.waiting)
+    fileprivate init(_ status: RegionLink.Status) {
+        self.init(name: status.name, isReached: status.isReached, behindMilliseconds: status.behind, keysWaiting: status.waiting)
     }
 }
 

@@ -1,6 +1,5 @@
+internal import PeerCacheEngine
 internal import PeerCacheAdmin
-internal import PeerCacheCore
-internal import PeerCacheTransport
 
 /// The counters of one Redis port. `PeerCacheRedis` supplies them, because this module cannot depend on it.
 package struct RedisPortCounters: Sendable {
@@ -64,8 +63,8 @@ extension CachePeer {
     ///   - port: identifies the port.
     ///   - read: returns the port's counters. It runs under a lock and must not block.
     package func monitor(redisPort port: AnyObject, read: @escaping @Sendable () -> RedisPortCounters) {
-        core.metrics.redisPorts.add(ObjectIdentifier(port), read: read)
+        metrics.redisPorts.add(ObjectIdentifier(port), read: read)
     }
 
-    package func stopMonitoring(redisPort port: AnyObject) { core.metrics.redisPorts.remove(ObjectIdentifier(port)) }
+    package func stopMonitoring(redisPort port: AnyObject) { metrics.redisPorts.remove(ObjectIdentifier(port)) }
 }

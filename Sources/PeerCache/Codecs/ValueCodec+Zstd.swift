@@ -1,7 +1,6 @@
+internal import PeerCacheEngine
 #if Zstd
 internal import CZstd
-internal import NIOCore
-internal import PeerCacheCore
 
 extension ValueCodec {
     /// The same codec with its bytes compressed by Zstandard (level 1), where that makes them smaller. Needs the package trait `Zstd` and libzstd.

@@ -1,4 +1,4 @@
-internal import NIOCore
+public import PeerCacheEngine
 
 /// A value that every instance has: settings, prices, permissions. Made by ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
 public struct Everywhere<Value: Sendable>: Sendable {
@@ -18,7 +18,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
                 reader.leave(hit)
                 withExtendedLifetime(self) {}
             }
-            // Only boxes of this type are put there: `LocalPeer.everywhere(_:_:)` compares the types.
+            // Only boxes of this type are put there: `EverywhereValues.value(named:of:make:)` compares the types.
             yield Unmanaged<NearBox<Value>>.fromOpaque(hit.object).takeUnretainedValue().value
         }
     }
@@ -34,7 +34,9 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// - Parameter timeout: how long to wait.
     /// - Throws: `.loadTimedOut`, with the loader's last error as the underlying one; `.notRunning`, `.shuttingDown`,
     ///   `.invalidConfiguration`, `.incompatibleCache`; `CancellationError`.
-    public func waitUntilLoaded(timeout: Duration = .seconds(60)) async throws { try await core.waitUntilLoaded(timeout: timeout) }
+    public func waitUntilLoaded(timeout: Duration = .seconds(60)) async throws {
+        try await PeerCacheError.converting { try await core.waitUntilLoaded(timeout: timeout) }
+    }
 
     /// Loads the value here and now, and returns when every instance has it, or a later one. Call it after a change of the data that the
     /// loader reads.
@@ -45,7 +47,7 @@ public struct Everywhere<Value: Sendable>: Sendable {
     ///   confirmed the value within 15 s, and gets it as soon as it can be reached; or its value has another type or codec, so it loads for
     ///   itself. `.valueTooLarge`, `.encodingFailed`, `.overloaded`; `.notRunning`, `.shuttingDown`; `.invalidConfiguration`, also if this
     ///   peer is an observer, which cannot pass a value on; `CancellationError`, after which the load goes on.
-    public func reload() async throws { try await core.reload() }
+    public func reload() async throws { try await PeerCacheError.converting(core.reload) }
 }
 
 extension CachePeer {
@@ -68,13 +70,13 @@ extension CachePeer {
         _ name: String, initially: Value, refreshEvery: Duration, codec: ValueCodec<Value> = .json,
         loader: @escaping @Sendable () async throws -> Value
     ) -> Everywhere<Value> {
-        let peer = core, valueBytesMax = core.valueBytesMax, limit = core.valueLimit
+        let valueBytesMax = valueBytesMax, limit = valueLimit
         // Without modules: with them the name of a private type has an address in it, which differs between processes.
-        let value = core.everywhere(name, ObjectIdentifier(Value.self)) { failure in
+        let value = everywhereValues.value(named: name, of: ObjectIdentifier(Value.self)) { failure in
             EverywhereValue(
                 name: name, type: "\(Value.self)\u{0}\(codec.name)", refreshEvery: refreshEvery,
                 initially: NearBox(initially),
-                peer: peer, failure: failure,
+                cluster: cluster, near: engine.coherence.near, loaders: engine.loaders, failure: failure,
                 load: {
                     let value = try await loader(), bytes: ByteBuffer
                     do { bytes = try codec.encode(value) } catch {
@@ -92,6 +94,7 @@ extension CachePeer {
                     return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: ValueSchema.fingerprint(of: value))
                 })
         }
+        if let problem = value.problem { engine.caches.noteProblem(problem) } else { value.step() }
         return Everywhere(core: value, reader: EverywhereReader(value))
     }
 }

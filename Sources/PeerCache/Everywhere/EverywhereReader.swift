@@ -1,5 +1,4 @@
-internal import PeerCacheNearCache
-internal import Synchronization
+internal import PeerCacheEngine
 
 /// The way to the object that readers see: plain pointers, so that reading touches no reference count that threads share. Whoever uses it holds the
 /// ``EverywhereValue``.

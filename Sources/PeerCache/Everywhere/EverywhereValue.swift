@@ -1,15 +1,8 @@
-internal import Logging
-internal import NIOCore
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheNearCache
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
-internal import Synchronization
+internal import PeerCacheEngine
 
 /// One value that every instance has, without its type: does what the ``EverywhereMachine`` decides.
 ///
-/// `@unchecked Sendable` is safe because `place` and `peer` are only assigned in `init`, `place` points to an atomic, and all other
+/// `@unchecked Sendable` is safe because `place` is only assigned in `init` and points to an atomic, and all other
 /// properties are `Sendable` constants.
 final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     struct Content: Sendable {
@@ -45,7 +38,8 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     /// The object that readers see, which has one reference for that. Changed under the lock of `state`.
     let place: EverywhereReader.Place
     let type: UInt32
-    private weak var peer: LocalPeer?
+    private let cluster: Cluster
+    private let loaders: TaskOwner
     private let failure: PeerCacheError?
     private let state: Lock<State>
     private let changes = ChangeSignal()
@@ -58,13 +52,14 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     private static let confirmNanoseconds: Int64 = 15_000_000_000
 
     init(
-        name: String, type: String, refreshEvery: Duration, initially: any AnyObject & Sendable, peer: LocalPeer, failure: PeerCacheError?,
+        name: String, type: String, refreshEvery: Duration, initially: any AnyObject & Sendable, cluster: Cluster, near: NearStore,
+        loaders: TaskOwner, failure: PeerCacheError?,
         load: @escaping @Sendable () async throws -> Content, decode: @escaping @Sendable (ByteBuffer) throws -> Content
     ) {
-        (self.name, self.peer, self.load, self.decode) = (name, peer, load, decode)
+        (self.name, self.cluster, self.near, self.loaders, self.load, self.decode) = (name, cluster, near, loaders, load, decode)
         self.type = UInt32(truncatingIfNeeded: publicHash(type))
         self.failure = failure ?? Self.problem(name, refreshEvery)
-        near = peer.near
+
         place = .allocate(capacity: 1)
         place.initialize(to: Atomic(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(initially).toOpaque())))
         state = Lock(State(machine: EverywhereMachine(name: name, refreshMilliseconds: UInt64(max(0, refreshEvery.millisecondsRoundedUp)))))
@@ -95,8 +90,8 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     /// Nil: there is none but the initial one.
     var ageMilliseconds: UInt64? {
         let stamp = stamp
-        guard stamp > .zero, let now = peer?.clock.reading() else { return nil }
-        return (now >> 16) - min(now >> 16, stamp.milliseconds)
+        let now = cluster.milliseconds
+        return stamp > .zero ? now - min(now, stamp.milliseconds) : nil
     }
 
     /// For a reader that cannot announce itself: the object, retained.
@@ -123,7 +118,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     // MARK: Steps
 
     /// Ten times a second, and after each change.
-    func step(_ peer: LocalPeer) {
+    func step() {
         fallBackIfLocalLoadHangs()
         var obsoleteTasks: [UInt64] = []
         let effects: [EverywhereMachine.Effect] = state.withLock { state in
@@ -131,23 +126,23 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
                 let running = state.machine.running
                 obsoleteTasks = state.tasks.keys.filter { !running.contains($0) }.compactMap { state.tasks.removeValue(forKey: $0) }
             }
-            guard peer.life.isRunning || state.machine.isAwaited || state.impatientWaiters > 0 else { return [] }
-            Self.follow(peer.table.routing, &state.machine)
-            let effects = state.machine.step(now: peer.clock.now())
+            guard cluster.life.isRunning || state.machine.isAwaited || state.impatientWaiters > 0 else { return [] }
+            Self.follow(cluster.routing, &state.machine)
+            let effects = state.machine.step(now: cluster.clock.now())
             for case .giveUp(let number) in effects {
                 state.noteFailure(number, PeerCacheError(.loadTimedOut, "the loader of \"\(name)\" has not ended within 60 s"))
             }
             return effects
         }
         changes.notify()
-        for task in obsoleteTasks { peer.loaders.cancel(task) }
+        for task in obsoleteTasks { loaders.cancel(task) }
         for effect in effects {
             switch effect {
             case .compare(let other):
-                let isStarted = peer.tasks.start { self.answered(by: other, await self.compare(with: other, peer), peer) }
-                if isStarted == nil { state.withLock { $0.machine.answered(by: other, .none, now: peer.clock.now()) } }
-            case .load(let number): load(number, peer)
-            case .giveUp: handleFailure(peer)
+                let isStarted = cluster.tasks.start { self.answered(by: other, await self.compare(with: other)) }
+                if isStarted == nil { state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) } }
+            case .load(let number): load(number)
+            case .giveUp: handleFailure()
             }
         }
     }
@@ -174,64 +169,64 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    private func answered(by other: PeerID, _ answer: EverywhereMachine.Answer, _ peer: LocalPeer) {
-        state.withLock { $0.machine.answered(by: other, answer, now: peer.clock.now()) }
-        step(peer)
+    private func answered(by other: PeerID, _ answer: EverywhereMachine.Answer) {
+        state.withLock { $0.machine.answered(by: other, answer, now: cluster.clock.now()) }
+        step()
     }
 
-    private func load(_ number: UInt64, _ peer: LocalPeer) {
+    private func load(_ number: UInt64) {
         // Started under the lock, so that the task cannot end before it is registered.
         let isStarted = state.withLock { state in
-            state.tasks[number] = peer.loaders.start {
+            state.tasks[number] = loaders.start { [self] in
                 // Minted here because the task may start late, and a stamp from before that would lose against an older load. It is
                 // above the held stamp so that the result replaces the held value.
                 let held = self.state.withLock { $0.machine.held }
-                let stamp = Stamp(clock: peer.clock.mint(above: held.clock), origin: peer.me.originTag)
-                do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp, peer) } catch {
-                    self.failed(number, error, peer)
+                let stamp = Stamp(clock: cluster.clock.mint(above: held.clock), origin: cluster.me.originTag)
+                do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
+                    self.failed(number, error)
                 }
             }
             return state.tasks[number] != nil
         }
-        if !isStarted { failed(number, PeerCacheError(.overloaded, "too many loaders run: see `limits.loadsMax`"), peer) }
+        if !isStarted { failed(number, PeerCacheError(.overloaded, "too many loaders run: see `limits.loadsMax`")) }
     }
 
-    private func loaded(_ number: UInt64, _ content: Content, _ stamp: Stamp, _ peer: LocalPeer) {
+    private func loaded(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
         // At once, or a step in between would find the old value due.
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in
             state.tasks[number] = nil
-            let outcome = state.machine.loaded(number, under: stamp, now: peer.clock.now())
+            let outcome = state.machine.loaded(number, under: stamp, now: cluster.clock.now())
             guard outcome != .obsolete else { return (false, nil) }
             defer { state.hasFailed = false }
             return (state.hasFailed, outcome == .local ? show(content.object) : take(content, stamp, schema: content.schema, &state))
         }
         retire(old)
         if hadFailed {
-            peer.logger.info("Loaded an everywhere value after earlier failures", metadata: [LogKey.cache.rawValue: "\(name)"])
+            cluster.logger.info("Loaded an everywhere value after earlier failures", metadata: [LogKey.cache.rawValue: "\(name)"])
         }
-        step(peer)
+        step()
     }
 
-    private func failed(_ number: UInt64, _ error: any Error, _ peer: LocalPeer) {
+    private func failed(_ number: UInt64, _ error: any Error) {
         let counts = state.withLock { state in
             state.tasks[number] = nil
-            guard state.machine.loaded(number, under: nil, now: peer.clock.now()) == .failed else { return false }
+            guard state.machine.loaded(number, under: nil, now: cluster.clock.now()) == .failed else { return false }
             state.noteFailure(number, error)
             return true
         }
-        if counts { handleFailure(peer) }
-        step(peer)
+        if counts { handleFailure() }
+        step()
     }
 
     /// Falls back to another version's value if readers have none yet, and logs the first of a series of failures.
-    private func handleFailure(_ peer: LocalPeer) {
+    private func handleFailure() {
         retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.held.map { show($0.object) } : nil })
         let error: (any Error)? = state.withLock { state in
             defer { state.hasFailed = true }
             return state.hasFailed ? nil : state.failure?.error
         }
         guard let error else { return }
-        peer.logger.warning(
+        cluster.logger.warning(
             "Failed to load an everywhere value; keeping the current value and retrying",
             metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
     }
@@ -254,50 +249,39 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     // MARK: Comparing
 
     /// Tells another instance this one's stamp, and takes what it has if that is newer.
-    private func compare(with other: PeerID, _ peer: LocalPeer) async -> EverywhereMachine.Answer {
+    private func compare(with other: PeerID) async -> EverywhereMachine.Answer {
         let (held, digest) = state.withLock { ($0.machine.held, $0.machine.digest) }
-        let answer = await peer.call(other, patience: Self.patience) { id, milliseconds, frames in
-            Array(name.utf8).withUnsafeBytes { name in
-                var request = WireRequest(kind: .everywhere, cache: name)
-                (request.id, request.deadlineMilliseconds, request.type) = (id, milliseconds, type)
-                (request.stamp, request.placement) = (held, digest)
-                frames.append(request)
-            }
-        }
-        guard case .success(let response) = answer else {
-            if case .failure(.overloaded) = answer, !hasWarnedOfSilence.exchange(true, ordering: .relaxed) {
-                peer.logger.warning(
-                    "a value that every instance has cannot be taken from another one: it is above the limit here, or too much is under way",
-                    metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
-            }
-            return .none
-        }
-        switch response.status {
-        case .ok where response.stamp == held: return .has(held)
-        case .ok:
-            guard peer.clock.accepts(response.stamp) else { return .none }
-            guard let content = try? decode(response.value) else { return incompatible(with: other, peer) }
+        let message = Message(.compareEverywhere(held, placement: digest), cache: Array(name.utf8), fingerprint: type)
+        switch await cluster.call(other, message, patience: Self.patience) {
+        case .everywhere(_, held, _): return .has(held)
+        case .everywhere(let bytes, let stamp, let schema):
+            guard cluster.clock.accepts(stamp) else { return .none }
+            guard let content = try? decode(bytes) else { return incompatible(with: other) }
             // Earlier versions of PeerCache send no fingerprint, so their values count as incomplete if the type has any properties.
-            let schema = response.sourceVersion
-            retire(state.withLock { take(content, response.stamp, schema: schema, &$0) })
+            retire(state.withLock { take(content, stamp, schema: schema, &$0) })
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
-                peer.logger.notice(
+                cluster.logger.notice(
                     "Received an everywhere value whose type may have other properties; loading it locally",
                     metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
             }
             return .heard
         case .notOwner: return .disagrees
-        case .abstained: return .stranger
-        case .noLoader, .unsupported: return .unaware
-        case .incompatible: return incompatible(with: other, peer)
+        case .refused(.abstained): return .stranger
+        case .noLoader, .refused(.unsupported): return .unaware
+        case .refused(.incompatible): return incompatible(with: other)
+        case .unanswered(.overloaded) where !hasWarnedOfSilence.exchange(true, ordering: .relaxed):
+            cluster.logger.warning(
+                "a value that every instance has cannot be taken from another one: it is above the limit here, or too much is under way",
+                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
+            return .none
         default: return .none
         }
     }
 
     /// A deploy changes the type: until its end each version loads for itself.
-    private func incompatible(with other: PeerID, _ peer: LocalPeer) -> EverywhereMachine.Answer {
+    private func incompatible(with other: PeerID) -> EverywhereMachine.Answer {
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
-            peer.logger.warning(
+            cluster.logger.warning(
                 "another instance has a value of this name with another type or codec: each loads for itself",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
         }
@@ -305,23 +289,22 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     }
 
     /// Another instance has sent its stamp. On the connection's event loop.
-    func answer(_ request: WireRequest, _ reply: Reply, _ server: RequestServer) {
-        guard request.type == type, failure == nil else { return reply.refuse(.incompatible) }
-        guard server.peer.clock.accepts(request.stamp) else { return reply.refuse(.clockSkew) }
-        let stamp = request.stamp, digest = request.placement
-        if judge(stamp, digest, reply, server.peer) { return }
-        server.start(reply) {
-            if await self.compare(with: reply.connection.peer, server.peer) == .incompatible { return reply.refuse(.incompatible) }
-            if !self.judge(stamp, digest, reply, server.peer) { reply.refuse(.timedOut) }
+    func answer(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
+        guard type == self.type, failure == nil else { return reply.refuse(.incompatible) }
+        guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
+        if judge(stamp, digest, reply) { return }
+        callers.start(reply) {
+            if await self.compare(with: reply.connection.peer) == .incompatible { return reply.refuse(.incompatible) }
+            if !self.judge(stamp, digest, reply) { reply.refuse(.timedOut) }
             // Starts the local load at once if the new value needs one.
-            self.step(server.peer)
+            self.step()
         }
     }
 
     /// - Returns: false: this instance is behind, and has not answered.
-    private func judge(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply, _ peer: LocalPeer) -> Bool {
+    private func judge(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply) -> Bool {
         let (verdict, bytes, schema, held) = state.withLock { state in
-            Self.follow(peer.table.routing, &state.machine)
+            Self.follow(cluster.routing, &state.machine)
             let held = state.machine.held
             // Nobody can ask an observer for what it has.
             let verdict: EverywhereMachine.Verdict =
@@ -330,10 +313,10 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
             return (verdict, state.held?.bytes ?? ByteBuffer(), state.loadedSchema, held)
         }
         switch verdict {
-        case .newer: reply.send(bytes, stamp: held, version: schema)
+        case .newer: reply.send(.everywhere(bytes, held, schema: schema))
         case .behind: return false
         case .same(let agrees):
-            if agrees { reply.send(.ok, stamp: stamp) } else { reply.refuse(.notOwner, digest: peer.table.routing.digest) }
+            reply.send(agrees ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
         case .stranger: reply.refuse(.abstained)
         }
         return true
@@ -344,16 +327,15 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     func waitUntilLoaded(timeout: Duration) async throws {
         if let failure { throw failure }
         if stamp > .zero { return }
-        guard let peer else { throw PeerCacheError(.shuttingDown, "the peer is gone") }
         func deadline(after duration: Duration) -> Int64 {
             ClusterClock.monotonicNanoseconds + min(max(.zero, duration), .seconds(365 * 86_400)).nanosecondsSaturating
         }
-        func isOver() -> Bool { stamp > .zero || peer.life.isStopped || peer.tasks.isStopped }
+        func isOver() -> Bool { stamp > .zero || cluster.life.isStopped || cluster.tasks.isStopped }
         let end = deadline(after: timeout)
         // Give the peer time to find its cluster first, so that a joining instance does not query the data source.
-        if await !changes.wait(until: min(end, deadline(after: peer.configuration.requestTimeout)), for: isOver) {
+        if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isOver) {
             try Task.checkCancellation()
-            if case .idle = peer.life.now {
+            if case .idle = cluster.life.now {
                 throw PeerCacheError(.notRunning, "the peer does not run: call `run()` in a task, or give the peer to a ServiceGroup")
             }
             state.withLock { $0.impatientWaiters += 1 }
@@ -372,14 +354,13 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
 
     func reload() async throws {
         if let failure { throw failure }
-        guard let peer else { throw PeerCacheError(.shuttingDown, "the peer is gone") }
-        guard !peer.isObserver else {
+        guard !cluster.isObserver else {
             throw PeerCacheError(.invalidConfiguration, "an observer cannot reload what all have: call it on a peer")
         }
-        try await peer.life.started()
+        try await cluster.life.started()
         // If clocks differ, a value with a later stamp may have been loaded earlier. A second load gets a stamp above that one.
         var confirmationTime = Self.confirmNanoseconds
-        if try await loadForAll(peer, within: &confirmationTime) { _ = try await loadForAll(peer, within: &confirmationTime) }
+        if try await loadForAll(within: &confirmationTime) { _ = try await loadForAll(within: &confirmationTime) }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
             throw PeerCacheError(
                 .indeterminate,
@@ -391,11 +372,11 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     ///
     /// - Parameter confirmationTime: The nanoseconds that the reload may still spend waiting for other instances.
     /// - Returns: Whether the instances ended up with a value that another one has loaded.
-    private func loadForAll(_ peer: LocalPeer, within confirmationTime: inout Int64) async throws -> Bool {
+    private func loadForAll(within confirmationTime: inout Int64) async throws -> Bool {
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
-        step(peer)
-        func isStopped() -> Bool { peer.tasks.isStopped }
+        step()
+        func isStopped() -> Bool { cluster.tasks.isStopped }
         await changes.wait { isStopped() || state.withLock { $0.machine.hasBrought(number) } != nil }
         try Task.checkCancellation()
         let (hasBrought, failure) = state.withLock { ($0.machine.hasBrought(number), $0.failure) }
@@ -409,7 +390,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
         // As long as it looks for others, it knows nobody who could lack the value.
         let isEverywhere = await changes.wait(until: deadline) {
-            isStopped() || peer.life.isRunning && state.withLock { $0.machine.isEverywhere(number) }
+            isStopped() || cluster.life.isRunning && state.withLock { $0.machine.isEverywhere(number) }
         }
         try Task.checkCancellation()
         guard isEverywhere, !isStopped() else {

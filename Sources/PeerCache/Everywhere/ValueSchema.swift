@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheEngine
 
 /// Computes a fingerprint of the stored properties in a value, at any depth.
 ///

@@ -1,6 +1,4 @@
-package import PeerCacheCore
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
+package import PeerCacheEngine
 
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.
 extension ByteCache {
@@ -8,7 +6,7 @@ extension ByteCache {
     package var isStrict: Bool { core.options.scheme != nil }
 
     /// Throws the error of ``change(_:_:)`` if the cache is strict.
-    package func refuseIfStrict() throws { if isStrict { throw core.failed(StrictCache.cannotChange(core)) } }
+    package func refuseIfStrict() throws { if isStrict { throw PeerCacheError.reporting(core.cannotChange, in: core) } }
 
     /// Locks keys and reads them. It does not run loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:
@@ -19,21 +17,21 @@ extension ByteCache {
     package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
         let core = core
         do {
-            try core.refuseVersions()
+            try refuseVersions(of: core)
             for key in keys { try await core.prepare(key) }
             let keys = keys.map(core.key)
-            for key in keys where core.peer.pendingRemovals.covers(key, of: core) {
+            for key in keys where core.pendingRemovals.covers(key, of: core) {
                 _ = try await Deadline.limit(to: deadline) { try await core.remove(key) }
             }
             return try await LockedKeys(keys, of: core, mode, valueBytesMax: valueBytesMax, deadline: deadline)
-        } catch let error as PeerCacheError { throw core.failed(error) }
+        } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: core) }
     }
 
     /// Waits for the transactions that are writing keys of a strict cache. In other caches the owner delays the read itself.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
         let core = core
         guard let voters = VoterLocks(core) else { return }
-        do { try await core.prepare() } catch { throw core.failed(error) }
+        do { try await core.prepare() } catch { throw PeerCacheError.reporting(error, in: core) }
         await voters.waitToRead(keys.map(core.key))
     }
 
@@ -59,7 +57,7 @@ extension ByteCache {
     }
 
     /// The time that a command on one key may take, in nanoseconds.
-    package var callTimeout: Int64 { core.peer.callTimeout }
+    package var callTimeout: Int64 { core.cluster.callTimeout }
 
     /// Runs the operations of a command under its deadline, which is a monotonic time.
     package func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async rethrows -> Result {
@@ -67,7 +65,7 @@ extension ByteCache {
     }
 
     /// The cluster's time. A write gets a later stamp if its owner has received any request that was sent after this call.
-    package var now: Stamp { Stamp(clock: core.peer.clock.reading(), origin: .max) }
+    package var now: Stamp { Stamp(clock: core.cluster.clock.reading(), origin: .max) }
 
     /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
     ///
@@ -77,29 +75,27 @@ extension ByteCache {
         let core = core
         guard core.votes == nil, await validate(keys.map(core.key), since: stamp, core) else { return false }
         // An owner that has just left cannot be asked, and a replica may have answered the read in its place.
-        return !core.peer.placementGate.hasChanged(since: stamp)
+        return !core.writes.gate.hasChanged(since: stamp)
     }
 
     private func validate(_ keys: [HashedKey], since stamp: Stamp, _ core: UntypedCache) async -> Bool {
-        let routing = core.peer.table.routing
-        guard let groups = routing.groupedByOwner(keys) else { return true }
+        let routing = core.cluster.routing
+        guard let groups = KeyBatch.groupedByOwner(keys, routing) else { return true }
         return await withTaskGroup(of: Bool.self) { group in
             var isUnchanged = true
             for (owner, keys) in groups {
                 if owner == routing.me {
-                    isUnchanged = keys.allSatisfy { core.owner.isUnchanged($0, since: stamp) }
+                    isUnchanged = keys.allSatisfy { OwnerLocks(cache: core).isUnchanged($0, since: stamp) }
                     continue
                 }
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
                         // The command's deadline does not apply, because an owner that times out is assumed to have failed.
-                        let patience = Patience(.nanoseconds(core.peer.callTimeout))
-                        let answer = await core.call(owner, .validate, value: batch.encoded, patience: patience, leavesSilent: true) {
-                            $0.guardStamp = stamp
-                        }
-                        switch answer.map(\.status) {
-                        case .success(.overtaken), .success(.notOwner), .failure(.overloaded), .failure(.closed): return false
-                        case .success, .failure: return true
+                        let patience = Patience(.nanoseconds(core.cluster.callTimeout))
+                        let message = core.message(.validate(since: stamp), body: batch.encoded)
+                        switch await core.cluster.call(owner, message, patience: patience, leavesSilent: true) {
+                        case .refused(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed): return false
+                        default: return true
                         }
                     }
                 }
@@ -111,6 +107,6 @@ extension ByteCache {
     /// The synchronous form of ``areUnchanged(_:since:)``. It returns false if another peer owns one of the keys.
     package func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool {
         let core = core
-        return keys.allSatisfy { core.owner.isUnchanged(core.key($0), since: stamp) }
+        return keys.allSatisfy { OwnerLocks(cache: core).isUnchanged(core.key($0), since: stamp) }
     }
 }

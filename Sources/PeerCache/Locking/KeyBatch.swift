@@ -1,5 +1,4 @@
-internal import PeerCacheCore
-internal import PeerCacheProtocol
+internal import PeerCacheEngine
 
 /// The keys of one `lock`, `unlock` or `validate` request.
 struct KeyBatch: Sendable {
@@ -25,14 +24,12 @@ struct KeyBatch: Sendable {
         }
         return batches
     }
-}
 
-extension Routing {
     /// Groups keys by their owner, in the order of the owners' ids. Returns nil if a key has no owner.
-    func groupedByOwner(_ keys: [HashedKey]) -> [(owner: PeerID, keys: [HashedKey])]? {
+    static func groupedByOwner(_ keys: [HashedKey], _ routing: Routing) -> [(owner: PeerID, keys: [HashedKey])]? {
         var groups: [PeerID: [HashedKey]] = [:]
         for key in keys {
-            guard let owner = owner(key.hash) else { return nil }
+            guard let owner = routing.owner(key.hash) else { return nil }
             groups[owner, default: []].append(key)
         }
         return groups.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }

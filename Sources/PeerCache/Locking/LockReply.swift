@@ -1,6 +1,4 @@
-internal import NIOCore
-internal import PeerCacheCore
-internal import PeerCacheStore
+internal import PeerCacheEngine
 
 /// The value of the reply to a `lock` request: the owner's value size limit, followed by the state of each key that it has locked.
 struct LockReply {
@@ -49,7 +47,7 @@ struct LockReply {
                     let value = buffer.readSlice(length: Int(valueBytes))
                 else { return nil }
                 look.found = Found(
-                    bytes: value, object: nil, stamp: look.guardStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
+                    bytes: value, stamp: look.guardStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
             }
             if presence == .omitted { omitted.append(looks.count) }
             looks.append(look)

@@ -1,7 +1,4 @@
-internal import NIOCore
-package import PeerCacheCore
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
+package import PeerCacheEngine
 
 /// The keys of one cache that a transaction has locked at their owners, or at their voters if the cache is strict
 /// (`Protocol.md, "Key locks"`).
@@ -31,7 +28,7 @@ package struct LockedKeys: Sendable {
         /// The peer that granted the lock. It is nil in a strict cache, where several voters grant it.
         fileprivate var owner: PeerID?
         /// Where a strict cache found the value.
-        fileprivate var source = ReadSource.absent
+        fileprivate var source = ValueSource.absent
     }
 
     /// The values of the keys are too long to be read together.
@@ -52,12 +49,12 @@ package struct LockedKeys: Sendable {
     private var requested: [PeerID: Set<[UInt8]>] = [:]
     /// The monotonic time and the cluster's time before the first lock was requested.
     private let began: (nanoseconds: Int64, stamp: Stamp)
-    private var peer: LocalPeer { cache.peer }
+    private var cluster: Cluster { cache.cluster }
 
     /// Whether a ``PlacementGate`` may have expired a lock early. The values may then not be a snapshot, so the caller must not use them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
-        let gate = peer.placementGate, timeout = gate.timeouts.withLock { $0.idle }
+        let gate = cache.writes.gate, timeout = gate.timeouts.withLock { $0.idle }
         return ClusterClock.monotonicNanoseconds - began.nanoseconds >= timeout && gate.hasChanged(since: began.stamp)
     }
 
@@ -74,7 +71,7 @@ package struct LockedKeys: Sendable {
     /// Returns nil, with no key locked, if an owner does not support locks.
     init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
         self.cache = cache
-        began = (ClusterClock.monotonicNanoseconds, Stamp(clock: cache.peer.clock.reading(), origin: 0))
+        began = (ClusterClock.monotonicNanoseconds, cache.cluster.now)
         lock = KeyLock(token: mode == .unlocked ? 0 : KeyLock.makeToken(), isReadOnly: mode != .write, deadline: deadline)
         var isComplete = true
         do {
@@ -104,8 +101,8 @@ package struct LockedKeys: Sendable {
 
     private mutating func acquire(_ keys: [HashedKey], valueBytesMax: Int?) async throws -> Bool {
         var bytes = 0
-        let routing = peer.table.routing
-        guard let groups = routing.groupedByOwner(keys) else { throw KeyClient(peer: peer).nobodyOwns }
+        let routing = cluster.routing
+        guard let groups = KeyBatch.groupedByOwner(keys, routing) else { throw KeyClient(cluster: cluster).nobodyOwns }
         for (owner, owned) in groups {
             var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
             while !rest.isEmpty {
@@ -117,7 +114,7 @@ package struct LockedKeys: Sendable {
                 case .unsupported: return false
                 case .retry: throw Refused()
                 case .locked(let reply):
-                    let now = Stamp(clock: peer.clock.reading(), origin: 0)
+                    let now = cluster.now
                     for (index, look) in reply.looks.enumerated() {
                         let key = batch.keys[index]
                         var found = look.found
@@ -136,11 +133,11 @@ package struct LockedKeys: Sendable {
     }
 
     private mutating func acquire(_ keys: [HashedKey], at voters: VoterLocks) async throws {
-        for (voter, keys) in voters.groupedByVoter(keys, peer.table.routing) {
+        for (voter, keys) in voters.groupedByVoter(keys, cluster.routing) {
             requested[voter] = Set(keys.map(\.bytes))
             guard try await voters.acquire(keys, at: voter, lock) else { throw timedOut }
         }
-        for key in keys { entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: peer.valueBytesMax) }
+        for key in keys { entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: cluster.valueBytesMax) }
     }
 
     private mutating func readByQuorum(_ keys: [HashedKey], valueBytesMax: Int) async throws {
@@ -155,41 +152,40 @@ package struct LockedKeys: Sendable {
         }
         // Other commands may have written the keys if the reads have outlasted the lease.
         guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else { throw timedOut }
-        let now = Stamp(clock: peer.clock.reading(), origin: 0)
+        let now = cluster.now
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
-                held: ByteCache.Held(found), version: found.stamp, readAt: now, valueBytesMax: peer.valueBytesMax, source: found.source)
+                held: ByteCache.Held(found), version: found.stamp, readAt: now, valueBytesMax: cluster.valueBytesMax, source: found.source)
         }
     }
 
     private func request(_ batch: KeyBatch, from owner: PeerID, _ routing: Routing, withValues: Bool) async throws -> Attempt {
         if owner == routing.me {
-            let looks = await cache.owner.lock(batch.keys, with: lock.token == 0 ? nil : lock) { withValues ? $0.readableBytes : 0 }
-            return looks.isEmpty ? .retry : .locked(LockReply(valueBytesMax: peer.valueBytesMax, looks: looks))
+            let looks = await OwnerLocks(cache: cache).lock(batch.keys, with: lock.token == 0 ? nil : lock) {
+                withValues ? $0.readableBytes : 0
+            }
+            return looks.isEmpty ? .retry : .locked(LockReply(valueBytesMax: cluster.valueBytesMax, looks: looks))
         }
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
         var patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
         patience.silenceDeadline = lock.deadline
-        let answer = await cache.call(owner, .lock, value: batch.encoded, patience: patience, leavesSilent: true) {
-            ($0.turn, $0.ttlMilliseconds) = (lock.token, UInt64(wait / 1_000_000))
-            if withValues { $0.flags.formUnion(.value) }
-            if lock.isReadOnly { $0.flags.formUnion(.readOnly) }
-        }
-        guard case .success(let response) = answer else { return .retry }
-        switch response.status {
-        case .ok: break
-        case .unsupported: return .unsupported
-        case .shuttingDown: return .retry
-        case .notOwner:
-            _ = KeyClient(peer: peer).refused(response, by: owner, routing)
+        let request = Request.lock(
+            token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, wantsValues: withValues)
+        let body: ByteBuffer
+        switch await cluster.call(owner, cache.message(request, body: batch.encoded), patience: patience, leavesSilent: true) {
+        case .body(let bytes): body = bytes
+        case .refused(.unsupported): return .unsupported
+        case .refused(.shuttingDown), .unanswered: return .retry
+        case .notOwner(let placement):
+            _ = KeyClient(cluster: cluster).refused(under: placement, by: owner, routing)
             return .retry
-        default: throw cache.error(of: response, from: owner)
+        case let response: throw cache.error(of: response, from: owner)
         }
-        guard var reply = LockReply(decoding: response.value), 1...batch.keys.count ~= reply.looks.count else {
+        guard var reply = LockReply(decoding: body), 1...batch.keys.count ~= reply.looks.count else {
             throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
         }
         for index in reply.omitted {
-            switch await cache.fetch(batch.keys[index], from: owner, patience: Patience(peer.makeDeadline(at: lock.deadline))) {
+            switch await cache.fetch(batch.keys[index], from: owner, patience: Patience(cluster.makeDeadline(at: lock.deadline))) {
             case .held(let found): reply.looks[index] = Look(found: found, guardStamp: found.stamp)
             case .absent(let stamp): reply.looks[index] = Look(found: nil, guardStamp: stamp)
             case .refused, .unknown: return .retry
@@ -215,26 +211,17 @@ package struct LockedKeys: Sendable {
     }
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
-        guard owner != peer.me else {
+        guard owner != cluster.me else {
             for key in keys { cache.updateQueue.end(key.bytes, lock.token) }
             return
         }
-        for batch in KeyBatch.all(of: keys) {
-            peer.directory.connection(to: owner)?.post { id, frames in
-                batch.encoded.withUnsafeBytes { value in
-                    cache.withRequest(.unlock, about: []) { request in
-                        (request.id, request.turn, request.value) = (id, lock.token, value)
-                        frames.append(request)
-                    }
-                }
-            }
-        }
+        for batch in KeyBatch.all(of: keys) { cluster.post(cache.message(.unlock(token: lock.token), body: batch.encoded), to: owner) }
     }
 
     // MARK: Writing
 
     /// The deadline that all writes of the transaction share, including the second attempts after a lost lock.
-    private var writeDeadline: Int64 { lock.deadline + max(peer.callTimeout, KeyLock.graceNanoseconds) }
+    private var writeDeadline: Int64 { lock.deadline + max(cluster.callTimeout, KeyLock.graceNanoseconds) }
 
     /// Writes a locked key and releases its lock.
     /// - Parameter isOverwrite: whether the new value is independent of the old one.
@@ -247,11 +234,15 @@ package struct LockedKeys: Sendable {
         }
         let key = cache.key(bytes)
         guard let owner = entry.owner else {
-            try await writeByQuorum(content, to: key)
+            try await PeerCacheError.converting { try await writeByQuorum(content, to: key) }
             return true
         }
         if isOverwrite, kept.isEmpty { entry.version = Look.overwriteGuard }
-        guard try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner) else {
+        guard
+            try await PeerCacheError.converting({
+                try await writeLocked(content, keeping: kept, to: key, version: entry.version, at: owner)
+            })
+        else {
             release([key], at: owner)
             return false
         }
@@ -272,7 +263,9 @@ package struct LockedKeys: Sendable {
             // A value that was to end with the old one has expired together with it.
             return (kept.isEmpty ? .write(content) : .keep, true)
         }
-        if try await Deadline.limit(to: writeDeadline, { try await cache.change(bytes, decide) }) { return }
+        if try await Deadline.limit(to: writeDeadline, { try await PeerCacheError.converting { try await cache.change(bytes, decide) } }) {
+            return
+        }
         throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key was lost, and the key has changed since")
     }
 
@@ -290,7 +283,7 @@ package struct LockedKeys: Sendable {
 
     private func hasExpired(_ entry: Entry) -> Bool {
         guard let ttl = entry.held?.ttl else { return false }
-        let elapsed = Int64(peer.clock.reading() >> 16) - Int64(entry.readAt.milliseconds)
+        let elapsed = Int64(cluster.milliseconds) - Int64(entry.readAt.milliseconds)
         // The time to live was measured at the owner, slightly before `readAt`.
         return Duration.milliseconds(elapsed + Int64(Tick.milliseconds)) >= ttl
     }
@@ -299,8 +292,8 @@ package struct LockedKeys: Sendable {
     private func writeLocked(
         _ content: Content, keeping kept: Change.Kept, to key: HashedKey, version: Stamp, at owner: PeerID
     ) async throws -> Bool {
-        let deadline = peer.makeDeadline(at: writeDeadline)
-        if owner == peer.me {
+        let deadline = cluster.makeDeadline(at: writeDeadline)
+        if owner == cluster.me {
             await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
             guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
@@ -309,15 +302,10 @@ package struct LockedKeys: Sendable {
             let status = try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key, deadline: deadline).status
             return status == .ok || status == .superseded
         }
-        let begun = Stamp(clock: peer.clock.reading(), origin: 0)
-        let answer = await cache.send(.change, content, of: key, stamp: begun, to: owner, patience: Patience(deadline)) {
-            ($0.guardStamp, $0.turn) = (version, lock.token)
-            $0.flags.formUnion(kept.flags)
-        }
-        guard case .success(let response) = answer else { return false }
-        switch response.status {
-        case .ok: FastCache(cache: cache).acknowledged(key, response.stamp, by: owner)
-        case .superseded: cache.dropNear(key, below: response.stamp)
+        let request = Request.change(begun: cluster.now, expected: version, turn: lock.token, keeps: kept)
+        switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), patience: Patience(deadline)) {
+        case .written(let stamp, _): FastCache(cache: cache).acknowledged(key, stamp, by: owner)
+        case .superseded(let stamp): cache.dropNear(key, below: stamp)
         case .timedOut: throw cache.owner.unconfirmed
         default: return false
         }

@@ -1,6 +1,4 @@
-internal import PeerCacheCore
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 /// Takes and awaits the key locks of a strict cache, on behalf of ``LockedKeys`` and single-key commands (`Protocol.md, "Key locks"`).
 ///
@@ -14,7 +12,7 @@ struct VoterLocks: Sendable {
 
     let cache: UntypedCache
     let scheme: QuorumScheme
-    private var peer: LocalPeer { cache.peer }
+    private var cluster: Cluster { cache.cluster }
 
     /// Returns nil if the cache has no voters.
     init?(_ cache: UntypedCache) {
@@ -38,21 +36,19 @@ struct VoterLocks: Sendable {
     /// Locks keys at one peer. It skips a peer that is unreachable, is starting or stopping, or runs a version without these locks.
     /// - Returns: false if the lock's deadline has passed.
     func acquire(_ keys: [HashedKey], at voter: PeerID, _ lock: KeyLock) async throws -> Bool {
-        if voter == peer.me { return await cache.updateQueue.acquire(keys, lock) }
+        if voter == cluster.me { return await cache.updateQueue.acquire(keys, lock) }
         for batch in KeyBatch.all(of: keys) {
             let wait = lock.deadline - ClusterClock.monotonicNanoseconds
             guard wait > 0 else { return false }
             let timeout = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
-            let answer = await cache.call(voter, .lock, value: batch.encoded, patience: timeout, leavesSilent: true) {
-                ($0.turn, $0.ttlMilliseconds, $0.scheme) = (lock.token, UInt64(wait / 1_000_000), scheme.code)
-                if lock.isReadOnly { $0.flags.formUnion(.readOnly) }
-            }
-            switch answer.map(\.status) {
-            case .success(.ok): continue
-            case .success(.timedOut): return false
-            case .success(.overloaded), .failure(.overloaded): throw cache.tooMuch(for: voter)
-            case .failure(.cancelled): throw CancellationError()
-            case .success, .failure: return ClusterClock.monotonicNanoseconds < lock.deadline
+            let request = Request.lock(
+                token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, scheme: scheme)
+            switch await cluster.call(voter, cache.message(request, body: batch.encoded), patience: timeout, leavesSilent: true) {
+            case .body: continue
+            case .timedOut: return false
+            case .refused(.overloaded), .unanswered(.overloaded): throw cache.error(of: .unanswered(.overloaded), from: voter)
+            case .unanswered(.cancelled): throw CancellationError()
+            default: return ClusterClock.monotonicNanoseconds < lock.deadline
             }
         }
         return true
@@ -63,7 +59,7 @@ struct VoterLocks: Sendable {
     /// A transaction holds its locks at all reachable voters, so a majority of the answers is enough, and a stalled voter causes no delay.
     func waitToRead(_ keys: [HashedKey]) async {
         // A repeated key would count the answer of one voter twice.
-        let keys = Set(keys.map(\.bytes)).map(cache.key), routing = peer.table.routing
+        let keys = Set(keys.map(\.bytes)).map(cache.key), routing = cluster.routing
         var missingAnswers: [[UInt8]: Int] = [:]
         for key in keys { missingAnswers[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }
         await withTaskGroup(of: [HashedKey].self) { group in
@@ -80,21 +76,11 @@ struct VoterLocks: Sendable {
 
     /// Returns false if the peer has not answered.
     private func waitToRead(_ batch: KeyBatch, at voter: PeerID) async -> Bool {
-        if voter == peer.me {
+        if voter == cluster.me {
             for key in batch.keys { await cache.updateQueue.waitToRead(key.bytes) }
             return true
         }
-        let answer = await cache.call(voter, .lock, value: batch.encoded, patience: Self.readTimeout, leavesSilent: true) {
-            $0.scheme = scheme.code
-        }
-        return (try? answer.get())?.status == .ok
-    }
-}
-
-extension UpdateQueue {
-    /// Locks keys in the given order. Returns false if the lock's deadline passes first.
-    func acquire(_ keys: [HashedKey], _ lock: KeyLock) async -> Bool {
-        for key in keys { guard await acquire(key.bytes, lock) else { return false } }
-        return true
+        let message = cache.message(.lock(token: 0, waitMilliseconds: 0, isReadOnly: false, scheme: scheme), body: batch.encoded)
+        return await cluster.call(voter, message, patience: Self.readTimeout, leavesSilent: true).status == .ok
     }
 }

@@ -1,6 +1,4 @@
-internal import NIOCore
-internal import PeerCacheCore
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 /// Measures how long event loops let what is new wait: whoever blocks one, or leaves it no processor time, delays all requests on it.
 struct LoopProbe: Sendable {

@@ -1,10 +1,6 @@
+internal import PeerCacheEngine
 internal import PeerCacheAdmin
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheNearCache
-internal import PeerCacheProtocol
-internal import PeerCacheStore
-internal import PeerCacheTransport
+internal import PeerCacheRegions
 
 extension Metric {
     /// Every metric, in the order of the page.
@@ -19,7 +15,7 @@ extension Metric {
         Metric(
             name: "misses_total", kind: .counter,
             help: "Reads that no copy answered: loaded here, or without a value; and why nothing was held",
-            label: "reason", source: .caches(MissReason.allCases.map { ($0.rawValue, $0.counter) } + [("unknown", .missedUntold)])),
+            label: "reason", source: .caches(MissReason.allCases.map { ($0.rawValue, $0.wire.counter) } + [("unknown", .missedUntold)])),
         cache("loads_total", "Loader calls on this peer", .loads),
         cache("load_errors_total", "Loader calls that threw", .loadErrors),
         Metric(
@@ -38,7 +34,7 @@ extension Metric {
             label: "code",
             source: .read { source in
                 source.caches.flatMap { cache in
-                    PeerCacheError.Code.Kind.ofOperations.map {
+                    ErrorKind.ofOperations.map {
                         MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0)))
                     }
                 }
@@ -66,21 +62,21 @@ extension Metric {
             name: "cache_bytes", kind: .gauge, help: "Bytes that a cache has in this peer's store, overhead included",
             source: .read { source in
                 source.caches.map {
-                    MetricSample($0.metrics.labels, nil, .gauge(Double(source.core.store.usage(of: $0.index).bytes)))
+                    MetricSample($0.metrics.labels, nil, .gauge(Double($0.store.usage(of: $0.index).bytes)))
                 }
             }),
         Metric(
             name: "cache_evictions_total", kind: .counter, help: "Entries of a cache that this peer dropped for room",
             source: .read { source in
                 source.caches.map {
-                    MetricSample($0.metrics.labels, nil, .count(UInt64(source.core.store.evictions(of: $0.index))))
+                    MetricSample($0.metrics.labels, nil, .count(UInt64($0.store.evictions(of: $0.index))))
                 }
             }),
         Metric(
             name: "cache_entries", kind: .gauge, help: "Entries that a cache has in this peer's store",
             source: .read { source in
                 source.caches.map {
-                    MetricSample($0.metrics.labels, nil, .gauge(Double(source.core.store.usage(of: $0.index).entries)))
+                    MetricSample($0.metrics.labels, nil, .gauge(Double($0.store.usage(of: $0.index).entries)))
                 }
             }),
     ]
@@ -88,7 +84,7 @@ extension Metric {
     // MARK: The peer
 
     private static let peers: [Metric] = [
-        gauge("ready", "1: nothing stands against it that this peer takes part") { PeerReadiness($0.core, $0.transport).isReady ? 1 : 0 },
+        gauge("ready", "1: nothing stands against it that this peer takes part") { $0.reasons.isEmpty ? 1 : 0 },
         gauge("members", "Members that hold slots, this peer included") { Double($0.routing.view?.placed.count ?? 1) },
         gauge("owned_slots", "Slots that this peer answers for, of 16384") { source in
             Double(source.routing.myIndex.map { source.routing.placement.slotCounts(rank: 0)[$0] } ?? 0)
@@ -103,7 +99,7 @@ extension Metric {
             source: .read { source in
                 let counts = [
                     ("unsettled", source.slots.unsettled), ("owed", source.slots.owed), ("dirty", source.slots.dirty),
-                    ("silent", source.core.voters.silentCount),
+                    ("silent", source.silentSlots),
                 ]
                 return counts.map { MetricSample(source.labels, $0, .gauge(Double($1))) }
             }),
@@ -114,7 +110,7 @@ extension Metric {
             help: "Share of the last minute's reads that hit, with the memory that the peer has, and with half and double of it",
             label: "memory",
             source: .read { source in
-                guard let ratios = source.core.metrics.recent.hitRatios(source.core) else { return [] }
+                guard let ratios = source.hitRatios else { return [] }
                 return [("half", ratios.half), ("present", ratios.now), ("double", ratios.double)].map {
                     MetricSample(source.labels, $0, .gauge($1))
                 }
@@ -122,24 +118,24 @@ extension Metric {
         gauge("store_entries", "Entries in the store") { Double($0.memory.entries) },
         counter("evictions_total", "Entries dropped for room") { UInt64($0.memory.evictions) },
         counter("expiries_total", "Entries dropped because their time was over") { UInt64($0.memory.expiries) },
-        gauge("near_entries", "Near copies") { Double($0.core.near.usage.entries) },
+        gauge("near_entries", "Near copies") { Double($0.nearEntries) },
         Metric(
             name: "everywhere_age_seconds", kind: .gauge, help: "Seconds since the load of a value that every instance has", label: "value",
             source: .read { source in
-                source.core.everywhere.withLock { $0.all }.compactMap { value in
-                    value.ageMilliseconds.map { MetricSample(source.labels, value.name, .gauge(Double($0) / 1_000)) }
+                source.everywhereAges.compactMap { value in
+                    value.milliseconds.map { MetricSample(source.labels, value.name, .gauge(Double($0) / 1_000)) }
                 }
             }),
-        gauge("loaders_running", "Loaders of all caches, with those whose callers have given up") { Double($0.core.loaders.count) },
+        gauge("loaders_running", "Loaders of all caches, with those whose callers have given up") { Double($0.loadersRunning) },
         gauge("journal_entries", "Acknowledged writes of this process that their owner has not replicated yet") {
-            Double($0.core.journal.count)
+            Double($0.journalEntries)
         },
         gauge("invalidations_waiting", "Invalidated keys and tags of this process that are repeated, as no owner has confirmed them") {
-            Double($0.core.pendingRemovals.waiting)
+            Double($0.pendingRemovals)
         },
-        gauge("tier_up", "1: the tier answers; 0: it does not, or there is none") { $0.core.tier?.isUp == true ? 1 : 0 },
+        gauge("tier_up", "1: the tier answers; 0: it does not, or there is none") { $0.tier?.isUp == true ? 1 : 0 },
         gauge("tier_pending_writes", "Keys that have changed and of which the tier has not been told") {
-            Double($0.core.tier?.pendingCount ?? 0)
+            Double($0.tier?.pendingCount ?? 0)
         },
         region("region_reached", "1: another region confirms what it is told; 0: it does not") { $0.isReached ? 1 : 0 },
         region("region_behind_seconds", "For how long the oldest write waits that another region has not confirmed") {
@@ -165,7 +161,7 @@ extension Metric {
         Metric(
             name: "rpc_duration_seconds", kind: .histogram, help: "Time of calls to other peers", label: "kind",
             source: .read { source in
-                CallKind.allCases.map { MetricSample(source.labels, "\($0)", .histogram(source.core.metrics.calls.reading($0))) }
+                CallKind.allCases.map { MetricSample(source.labels, "\($0)", .histogram(source.calls.reading($0))) }
             }),
         link("link_calls_total", "Calls to this peer since the connection began") { .count($0.calls) },
         link("link_call_seconds_total", "Their time in all") { .nanoseconds($0.callNanoseconds) },
@@ -181,7 +177,7 @@ extension Metric {
         peer("clock_skews_total", "Writes of others that were refused because their stamp was too far ahead", .clockSkew),
         gauge("connections", "Peers that this one is connected to") { Double($0.links.count) },
         gauge("connections_plain", "Connections that are not encrypted, those of observers included") {
-            Double($0.core.directory.plainCount)
+            Double($0.plainConnections)
         },
         counter("connections_opened_total", "Connections to and from other peers") { $0.counts.connectionsOpened },
         counter("handshakes_refused_total", "Connections refused before their handshake ended, as too many came") {
@@ -196,7 +192,7 @@ extension Metric {
         Metric(
             name: "membership_events_total", kind: .counter, help: "What happened to the membership, as this peer saw it", label: "event",
             source: .read { source in
-                EventName.allCases.map { MetricSample(source.labels, "\($0)", .count(source.core.events.counts.value($0))) }
+                EventName.allCases.map { MetricSample(source.labels, "\($0)", .count(source.events.value($0))) }
             }),
         Metric(
             name: "gossip_messages_total", kind: .counter, help: "Messages about the membership", label: "direction",
@@ -207,7 +203,7 @@ extension Metric {
                 ]
             }),
         gauge("gossip_health", "0: well; up to 7: this peer misses answers, and gives others more time") {
-            Double($0.transport.healthScore)
+            Double($0.healthScore)
         },
         Metric(
             name: "stalled_seconds_total", kind: .counter, help: "Time that this process stood still, as its membership noticed",
@@ -215,7 +211,7 @@ extension Metric {
         Metric(
             name: "event_loop_delay_seconds", kind: .histogram,
             help: "How long event loops let a new task wait; one probe a second and loop",
-            source: .read { [MetricSample($0.labels, nil, .histogram($0.core.metrics.loops.delays.reading(.all)))] }),
+            source: .read { [MetricSample($0.labels, nil, .histogram($0.loopDelays))] }),
     ]
 
     // MARK: The process
@@ -237,7 +233,7 @@ extension Metric {
         Metric(name: name, kind: .counter, help: help, source: .peer(counter))
     }
 
-    private static func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (MetricSource) -> Double) -> Metric {
+    private static func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerFigures) -> Double) -> Metric {
         Metric(name: name, kind: .gauge, help: help, source: .read { [MetricSample($0.labels, nil, .gauge(read($0)))] })
     }
 
@@ -245,13 +241,13 @@ extension Metric {
         Metric(
             name: name, kind: .gauge, help: help, label: "other_region",
             source: .read { source in
-                (source.core.regions?.links ?? []).map {
-                    MetricSample(source.labels, $0.name, .gauge(read($0.status(at: source.core.milliseconds))))
+                source.regions.map {
+                    MetricSample(source.labels, $0.name, .gauge(read($0)))
                 }
             })
     }
 
-    private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (MetricSource) -> UInt64) -> Metric {
+    private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerFigures) -> UInt64) -> Metric {
         Metric(name: name, kind: .counter, help: help, source: .read { [MetricSample($0.labels, nil, .count(read($0)))] })
     }
 

@@ -1,5 +1,4 @@
-internal import PeerCacheStore
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 /// One metric of the library: its name, what it means, and where its samples come from. ``all`` is the only list of them: the page `/metrics`,
 /// swift-metrics and the tests of the documentation read it.
@@ -10,7 +9,7 @@ struct Metric: Sendable {
         /// One counter of each cache, or several that differ in the value of ``Metric/label``.
         case caches([(value: String?, counter: CacheCounter)])
         case peer(PeerCounter)
-        case read(@Sendable (MetricSource) -> [MetricSample])
+        case read(@Sendable (PeerFigures) -> [MetricSample])
     }
 
     /// Before the name of every metric but those of the process, which have the names that Prometheus' client libraries share.
@@ -29,13 +28,13 @@ struct Metric: Sendable {
 
     var fullName: String { isOfProcess ? name : Self.prefix + name }
 
-    func samples(_ source: MetricSource) -> [MetricSample] {
+    func samples(_ source: PeerFigures) -> [MetricSample] {
         switch self.source {
         case .caches(let counters):
             source.caches.flatMap { cache in
                 counters.map { MetricSample(cache.metrics.labels, $0.value, .count(cache.counters.value($0.counter))) }
             }
-        case .peer(let counter): [MetricSample(source.labels, nil, .count(source.core.counters.value(counter)))]
+        case .peer(let counter): [MetricSample(source.labels, nil, .count(source.counters.value(counter)))]
         case .read(let read): read(source)
         }
     }
@@ -56,31 +55,4 @@ struct MetricSample: Sendable {
     let value: Value
 
     init(_ labels: MetricLabels, _ label: String?, _ value: Value) { (self.labels, self.label, self.value) = (labels, label, value) }
-}
-
-/// What metrics are read from: looked up once for all of them.
-struct MetricSource: Sendable {
-    let core: LocalPeer
-    let transport: PeerTransport
-    let routing: Routing
-    let caches: [UntypedCache]
-    let memory: StoreMemory
-    let slots: (unsettled: Int, owed: Int, dirty: Int)
-    let counts: TransportCounts
-    let links: [PeerConnection]
-    /// For the page only.
-    var process: ProcessFigures?
-    var labels: MetricLabels { core.metrics.labels }
-
-    /// O(members + caches).
-    init(_ core: LocalPeer, _ transport: PeerTransport) {
-        self.core = core
-        self.transport = transport
-        routing = core.table.routing
-        caches = core.caches
-        memory = core.store.memory
-        slots = core.replicator.counts
-        counts = transport.counts
-        links = core.directory.all()
-    }
 }

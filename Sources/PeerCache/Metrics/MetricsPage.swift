@@ -1,5 +1,4 @@
-internal import NIOCore
-internal import PeerCacheCore
+internal import PeerCacheEngine
 
 /// ``Metric/all`` in Prometheus' text format 0.0.4.
 struct MetricsPage {
@@ -8,7 +7,7 @@ struct MetricsPage {
     private var page = ByteBuffer()
 
     /// O(samples): a cache has some 100 lines, a peer some 200.
-    static func text(_ source: MetricSource) -> ByteBuffer {
+    static func text(_ source: PeerFigures) -> ByteBuffer {
         var source = source, page = MetricsPage()
         source.process = ProcessFigures()
         page.page.reserveCapacity(32 * 1024 + source.caches.count * 12 * 1024)

@@ -1,5 +1,5 @@
+internal import PeerCacheEngine
 internal import CoreMetrics
-internal import PeerCacheCore
 
 /// Hands ``Metric/all`` to swift-metrics once a second: counters by what they gained, histograms as durations in proportion.
 final class MetricsReporter: Sendable {
@@ -44,7 +44,7 @@ final class MetricsReporter: Sendable {
 
     /// To be read before the reporter's lock is taken: a cache that is being registered holds the lock that some samples need, and waits for the
     /// reporter's.
-    private static func samples(_ source: MetricSource) -> [Sample] {
+    private static func samples(_ source: PeerFigures) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
             if metric.isOfProcess || metric.name == Metric.loadDuration { return [] }
             return metric.samples(source).map { (index, metric, $0) }
@@ -52,7 +52,7 @@ final class MetricsReporter: Sendable {
     }
 
     /// Makes the metrics of a new peer, without a value yet: whoever lists them finds them before the peer runs.
-    func announce(_ source: MetricSource) {
+    func announce(_ source: PeerFigures) {
         let samples = Self.samples(source)
         state.withLock { state in
             for (index, metric, sample) in samples {
@@ -61,7 +61,7 @@ final class MetricsReporter: Sendable {
         }
     }
 
-    func report(_ source: MetricSource) {
+    func report(_ source: PeerFigures) {
         let samples = Self.samples(source)
         state.withLock { state in
             state.round += 1

@@ -1,4 +1,4 @@
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 #if canImport(Glibc)
 internal import Glibc

@@ -1,7 +1,9 @@
 internal import CoreMetrics
-internal import Logging
 internal import PeerCacheAdmin
-internal import PeerCacheTransport
+internal import PeerCacheRegions
+internal import PeerCacheEngine
+
+extension CachePeer: RegionObserver {}
 
 extension CachePeerConfiguration {
     /// The most regions that a peer tells of its writes.

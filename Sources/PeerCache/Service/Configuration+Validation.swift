@@ -1,18 +1,12 @@
-internal import NIOCore
+internal import PeerCacheEngine
 internal import NIOPosix
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheProtocol
-internal import PeerCacheTransport
 
 /// The checked form of a configuration.
 struct ValidatedConfiguration {
     var hashKey: HashKey
     var transport: TransportConfiguration
     var storeBytes: Int
-    var nearBytes: Int
-    /// For the notes on other peers' near copies.
-    var sharerBytes: Int
+
     var valueBytesMax: Int
     var replica: ReplicaConfiguration
     var voters: VoterConfiguration
@@ -115,9 +109,8 @@ extension CachePeerConfiguration {
             transport.observersMax = limits.observersMax
             // A call needs a connection to the owner, whoever that is: every pair keeps one, as far as clusters are tested.
             transport.gossip.fullMeshMax = 1_000
-            // An eighth for both. An entry of 32 bytes among the sharers stands for a near copy of some hundred bytes at another peer.
-            let sharerBytes = memory.bytes / 64, nearBytes = memory.bytes / 8 - sharerBytes
-            let storeBytes = memory.bytes - memory.bytes / 8 - memory.bytes / 8  // the last eighth is for buffers
+
+            let storeBytes = memory.bytes - memory.bytes / 8 - memory.bytes / 8  // One eighth is for the near cache, and one for buffers.
             let valueBytesMax = min(limits.valueBytesMax, storeBytes / 8)
             transport.limits.valueBytesMax = valueBytesMax
             // Of each connection. 1 MiB is enough for fifty callers with values of 10 kB, copies included.
@@ -132,7 +125,7 @@ extension CachePeerConfiguration {
             var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
             voters.resetAfter = strictResetAfter
             return ValidatedConfiguration(
-                hashKey: hashKey, transport: transport, storeBytes: storeBytes, nearBytes: nearBytes, sharerBytes: sharerBytes,
+                hashKey: hashKey, transport: transport, storeBytes: storeBytes,
                 valueBytesMax: valueBytesMax, replica: replica, voters: voters)
         } catch { throw PeerCacheError(.invalidConfiguration, error.message) }
     }

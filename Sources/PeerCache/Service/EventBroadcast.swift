@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheEngine
 
 /// Hands each event to every subscriber, without waiting for any.
 final class EventBroadcast: Sendable {

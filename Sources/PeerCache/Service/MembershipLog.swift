@@ -1,7 +1,4 @@
-internal import Logging
-internal import PeerCacheCore
-internal import PeerCacheMembership
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 /// Log lines of membership events: members that come and go as info, what needs somebody's attention as warnings, the rest as debug.
 enum MembershipLog {

@@ -1,4 +1,4 @@
-internal import PeerCacheTransport
+internal import PeerCacheEngine
 
 #if canImport(FoundationEssentials)
 internal import FoundationEssentials

@@ -1,4 +1,6 @@
+internal import PeerCacheEngine
 internal import PeerCacheRedisClient
+internal import PeerCacheTier
 
 extension CachePeerConfiguration {
     /// A store behind the cluster: see `tier`.
@@ -30,14 +32,14 @@ extension CachePeerConfiguration {
         }
 
         /// Checks the settings; opens nothing.
-        func makeStore(_ peer: CachePeerConfiguration) throws(PeerCacheError) -> any TierStore {
+        func makeStore(_ peer: CachePeerConfiguration) throws(PeerCacheError) -> any TierBackend {
             func check(_ isValid: Bool, _ property: String, _ value: Duration, _ allowed: String) throws(PeerCacheError) {
                 if !isValid { throw PeerCacheError(.invalidConfiguration, "tier: \(property) is \(value); \(allowed)") }
             }
             try check(.seconds(60)...(.seconds(365 * 86_400)) ~= keepFor, "keepFor", keepFor, "use 1 min...365 days")
             try check(.milliseconds(10)...(.seconds(10)) ~= timeout, "timeout", timeout, "use 10 ms...10 s")
             switch kind {
-            case .store(let store): return store
+            case .store(let store): return CustomTier(store: store)
             case .redis(let url):
                 let address: RedisAddress
                 do { address = try RedisAddress(url) } catch { throw PeerCacheError(.invalidConfiguration, "tier: \(error)") }
@@ -47,4 +49,12 @@ extension CachePeerConfiguration {
             }
         }
     }
+}
+
+private struct CustomTier: TierBackend {
+    let store: any TierStore
+
+    func connect() async throws -> String { try await store.connect() }
+    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { try await store.read(keys) }
+    func write(_ entries: [TierWrite]) async throws -> [Bool] { try await store.write(entries.map(TierEntry.init)) }
 }

@@ -1,4 +1,4 @@
-internal import PeerCacheCore
+internal import PeerCacheEngine
 
 /// A ``TierStore`` in the memory of this process: an example, and a stand-in for tests. Several peers can share it. It keeps everything.
 public final class MemoryTierStore: TierStore {

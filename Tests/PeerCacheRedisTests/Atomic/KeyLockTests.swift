@@ -5,6 +5,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
 /// Locks whose holder stalls or disappears. There are enough keys for both peers to own some.
@@ -98,20 +99,12 @@ import Testing
     @Test func unlockAbortsALockRequestThatIsStillBeingServed() async throws {
         try await withPorts(2) { peers, _ in
             let cache = ByteCache(peers[0], "zero").core, owner = ByteCache(peers[1], "zero").core
-            let owned = keys.map(cache.key).filter { cache.peer.table.routing.owner($0.hash) == owner.peer.me }
+            let owned = keys.map(cache.key).filter { cache.cluster.table.routing.owner($0.hash) == owner.cluster.me }
             try #require(owned.count >= 3)
-            let connection = try #require(cache.peer.directory.connection(to: owner.peer.me)), token = KeyLock.makeToken()
+            let connection = try #require(cache.cluster.directory.connection(to: owner.cluster.me)), token = KeyLock.makeToken()
             func post(isLock: Bool, _ keys: ArraySlice<HashedKey>) {
-                let batch = KeyBatch(prefixOf: keys)
-                connection.post { id, frames in
-                    batch.encoded.withUnsafeBytes { value in
-                        cache.withRequest(isLock ? .lock : .unlock, about: []) { request in
-                            (request.id, request.turn, request.value) = (id, token, value)
-                            if isLock { request.ttlMilliseconds = 60_000 }
-                            frames.append(request)
-                        }
-                    }
-                }
+                let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
+                connection.post(cache.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
             // The request locks the first key and waits for the second. It reaches the others only after their unlock.
             let queue = owner.updateQueue, deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000

@@ -6,6 +6,7 @@ import ServiceLifecycle
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
 /// Transactions during graceful stops and joins. There are enough keys for each membership change to move some.
@@ -34,7 +35,7 @@ import Testing
     @Test(arguments: Change.allCases, [false, true]) func keysStayLockedUntilTheyAreWritten(change: Change, isStrict: Bool) async throws {
         let options = isStrict ? CacheOptions.strict : .init(), keys = names.map { Array($0.utf8) }
         try await withPorts(3, options: options, configure: bePatient) { peers, ports in
-            for peer in peers { peer.core.placementGate.timeouts.withLock { $0 = .init(idle: .max, total: .max) } }
+            for peer in peers { peer.engine.writes.gate.timeouts.withLock { $0 = .init(idle: .max, total: .max) } }
             let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000, cache = ByteCache(peers[0], "zero")
             let locked = try #require(
                 try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
@@ -61,7 +62,7 @@ import Testing
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: bePatient) { peers, ports in
             for peer in peers {
-                peer.core.placementGate.timeouts.withLock { $0 = usesTotalTimeout ? .init(idle: .max, total: 1) : .init(total: .max) }
+                peer.engine.writes.gate.timeouts.withLock { $0 = usesTotalTimeout ? .init(idle: .max, total: 1) : .init(total: .max) }
             }
             let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000, keys = names.map { Array($0.utf8) }
             let cache = ByteCache(peers[0], "zero")

@@ -4,6 +4,7 @@ import Synchronization
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
 /// Commands on strict caches, whose keys are locked at their voters.

@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
 @Suite(.timeLimit(.minutes(2))) struct FailedReadTests {
@@ -17,7 +18,7 @@ import Testing
 
                 peers[0].cutOff(from: peers[1...].compactMap(\.address))
                 for peer in peers[1...] { peer.cutOff(from: [peers[0].address].compactMap(\.self)) }
-                try await eventually("the lease has lapsed") { !peers[0].core.lease.isHeld }
+                try await eventually("the lease has lapsed") { !peers[0].engine.replicator.lease.isHeld }
                 try await client.expect("GET key", .null)
                 #expect(try await stats().contains("reads_failed:1\r\n"))
             }

@@ -4,6 +4,7 @@ import PeerCacheStore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheAdmin
 
 /// What the pages say of each state. `PEERCACHE_PAGES=FOLDER` writes them there, to be looked at in a browser.
@@ -156,8 +157,8 @@ import Testing
     @Test func keysWithLineBreaksAreText() throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let cache = peer.cache("c", key: String.self, value: String.self).core
-        #expect(cache.describe(key: Array("/page\n1ab2\t=é".utf8)) == "/page\\n1ab2\\t=é")
-        #expect(cache.describe(key: [1, 2]) == "0x0102")
+        #expect(RecentFigures.describe(key: Array("/page\n1ab2\t=é".utf8), of: cache.types) == "/page\\n1ab2\\t=é")
+        #expect(RecentFigures.describe(key: [1, 2], of: cache.types) == "0x0102")
         #expect(KeyText(Array("a\nb".utf8), isSecret: false).description == #""a\nb""#)
     }
 

@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Batch reads count towards the most read keys.
 @Suite(.timeLimit(.minutes(1))) struct HotKeySamplingTests {
@@ -12,7 +13,7 @@ import Testing
             for key in 0..<8 { try await cache.set(key, key) }
             try await eventually("every key is among the most read") {
                 for _ in 0..<20 { _ = try await cache.getMany(0..<8) }
-                return peers[0].core.metrics.hotKeys.top(20).count == 8
+                return peers[0].engine.hotKeys.top(20).count == 8
             }
             #expect(cache.core.counters.value(.nearHits) > 0)
         }
@@ -23,7 +24,7 @@ import Testing
             let cache = peers.map { ByteCache($0, "c") }[0], keys = (0..<8).map { [UInt8($0)] }
             for key in keys { try await cache.set(key, .init(bytes: key), ttl: nil) }
             for _ in 0..<4000 { _ = try await cache.getMany(keys) }
-            let top = peers[0].core.metrics.hotKeys.top(20)
+            let top = peers[0].engine.hotKeys.top(20)
             #expect(Set(top.map(\.key.bytes)) == Set(keys))
             #expect((20_000...44_000).contains(top.reduce(0) { $0 + $1.reads }), "of 32,000 reads")
         }

@@ -5,6 +5,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// What users get wrong gets a clear error, and nothing is lost.
 @Suite(.timeLimit(.minutes(2))) struct BadInputTests {
@@ -67,7 +68,7 @@ import Testing
                     let reasons = stranger.readiness.reasons.joined()
                     #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
                     #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
-                    stranger.core.warnIfAlone()
+                    stranger.warnIfAlone()
                     #expect(log.lines.contains { $0.contains("warning no other peer was found") && $0.contains(address) })
                 }
             }
@@ -83,7 +84,7 @@ import Testing
         }
         try await runAlone(configuration) { peer in
             try await eventually("the failure is logged") { log.lines.contains { $0.contains("`discovery` found no addresses") } }
-            peer.core.warnIfAlone()
+            peer.warnIfAlone()
             #expect(log.lines.contains { $0.contains("warning no other peer was found") && $0.contains("no.such.host.invalid") })
         }
     }

@@ -4,6 +4,7 @@ import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheTransport
 @testable import PeerCache
+@testable import PeerCacheEngine
 import Testing
 
 @Suite(.timeLimit(.minutes(2))) struct ByteCacheTests {
@@ -63,7 +64,7 @@ import Testing
             try await plain.set(key(1), ByteBuffer(string: "held"), ttl: nil)
             let typed = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(60))) { "loaded for \($0)" }
             #expect(plain.core === typed.core)
-            #expect(peers[0].core.caches.count == 1)
+            #expect(peers[0].engine.caches.all.count == 1)
             try await typed.expect("key 1", "held")
             #expect(try #require(try await plain.get(key(2))).value == ByteBuffer(string: "loaded for key 2"))
             let other = peers[0].cache("c", key: Int.self, value: String.self)
@@ -77,7 +78,7 @@ import Testing
             _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned)
             for cache in peers.map({ ByteCache($0, "v", options: .init(copies: 1)) }) {
                 // The first peer knows it; the second hears it from the keys' owner.
-                let owned = (0..<100).map(key).first { peers[0].core.table.routing.isOwned(cache.core.hash($0)) }
+                let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.core.hash($0)) }
                 let key = try #require(owned)
                 try await expectError(.incompatibleCache) { _ = try await cache.get(key) }
                 try await expectError(.incompatibleCache) { try await cache.set(key, ByteBuffer(string: "x"), ttl: nil) }

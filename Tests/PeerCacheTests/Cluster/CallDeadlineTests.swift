@@ -8,6 +8,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Retries and placement changes spend a call's one deadline.
 ///
@@ -43,7 +44,7 @@ import Testing
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
-                try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 try await body(peer, cache, owner)
             }
         }
@@ -51,10 +52,10 @@ import Testing
 
     /// Publishes the same owners under a new digest, which a waiting call sees as a placement change.
     private static func changePlacement(at peer: CachePeer) {
-        let routing = peer.core.table.routing
+        let routing = peer.cluster.table.routing
         #expect(throws: Never.self) {
             let placement = try Placement.build(members: routing.placement.members, digest: routing.digest &+ 1, ranks: 1)
-            peer.core.table.publish(Routing(placement: placement, me: routing.me, view: routing.view))
+            peer.cluster.table.publish(Routing(placement: placement, me: routing.me, view: routing.view))
         }
     }
 
@@ -64,7 +65,7 @@ import Testing
         Task {
             try await Task.sleep(for: delay)
             var response = WireResponse(id: id, status: status)
-            response.placement = peer.core.table.routing.digest
+            response.placement = peer.cluster.table.routing.digest
             connection.respond(response)
         }
     }
@@ -77,7 +78,7 @@ import Testing
                 try await Task.sleep(for: .milliseconds(400))
                 if placementChanges { Self.changePlacement(at: peer) }
                 var refusal = WireResponse(id: id, status: .notOwner)
-                refusal.placement = peer.core.table.routing.digest
+                refusal.placement = peer.cluster.table.routing.digest
                 connection.respond(refusal)
             }
             return true
@@ -98,7 +99,7 @@ import Testing
             firstTimeout.withLock { $0 = $0 ?? request.deadlineMilliseconds }
             return true
         } _: { peer, cache, _ in
-            let life = peer.core.life
+            let life = peer.cluster.life
             try await eventually("the peer has started") { life.isRunning }
             life.found(false)
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -133,7 +134,7 @@ import Testing
                 try await Task.sleep(for: delay)
                 // An owner refuses the keys of a `setMany` one by one.
                 var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
-                refusal.placement = peer.core.table.routing.digest
+                refusal.placement = peer.cluster.table.routing.digest
                 [1, 1 as UInt8].withUnsafeBytes { refused in
                     if kind == .setMany { refusal.value = refused }
                     connection.respond(refusal)
@@ -168,7 +169,7 @@ import Testing
     @Test func largeValuesGetMoreTime() async throws {
         try await runAlone(testConfiguration()) { peer in
             let now = ClusterClock.monotonicNanoseconds
-            #expect(peer.core.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + 3 * peer.core.callTimeout)
+            #expect(peer.cluster.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + 3 * peer.cluster.callTimeout)
         }
     }
 
@@ -261,10 +262,10 @@ import Testing
             do {
                 defer { stall.signal() }
                 // This call returns when the connection has declared the owner unresponsive.
-                _ = await cache.core.call(owner.id, .inspect, patience: patience, leavesSilent: true)
+                _ = await cache.core.cluster.call(owner.id, cache.core.message(.inspect), patience: patience, leavesSilent: true)
                 try await expectBothAttemptsToFail(locked)
             }
-            _ = await cache.core.call(owner.id, .readClock, patience: patience)
+            _ = await cache.core.cluster.call(owner.id, Message(.readClock), patience: patience)
             #expect(owner.count(of: .change) + owner.count(of: .look) == 0)
         }
     }
@@ -279,7 +280,7 @@ import Testing
             return request.kind == .lock || request.kind == step
         } _: { peer, cache, _ in
             let core = cache.core, key = 1.keyBytes
-            if step == .remove { core.peer.pendingRemovals.remember(.key(HeldKey(core.key(key), of: core))) }
+            if step == .remove { core.pendingRemovals.remember(.key(HeldKey(core.key(key), of: core))) }
             try await eventually("a request has less time than requestTimeout") {
                 let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
                 _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)

@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTransport
@@ -57,7 +58,7 @@ import Testing
             }
             try await eventually("the owner is gone, and the next ones were told") {
                 peers.allSatisfy { $0.snapshot().memberCount == 2 } && peers[0].snapshot().journalEntries == 0
-                    && peers[0].core.counters.value(.journalReplays) == 20
+                    && peers[0].cluster.counters.value(.journalReplays) == 20
             }
             for key in keys { for cache in caches { try await cache.expect(key, nil) } }
         }
@@ -123,10 +124,10 @@ import Testing
                 try await eventually("all know the owner, and its slots are settled") {
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                 }
-                let routing = peers[0].core.table.routing, hash = { caches[0].core.hash($0.keyBytes) } as (Int) -> UInt64
+                let routing = peers[0].cluster.table.routing, hash = { caches[0].core.hash($0.keyBytes) } as (Int) -> UInt64
                 let its = try #require((0..<1_000).first { routing.owner(hash($0)) == silent.id })
                 // The copies of these are not at the silent one.
-                let theirs = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].core.me, peers[0].core.me] }
+                let theirs = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
                 try await caches[0].set(its, "v")
                 try await eventually("it is being asked") { silent.count(of: .readClock) > 0 }
                 for key in theirs.prefix(10) { try await caches[0].set(key, "v") }

@@ -3,6 +3,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A cluster that is older than a minute, and a peer whose clock is wrong.
 @Suite(.timeLimit(.minutes(2))) struct ClusterClockTests {
@@ -31,7 +32,7 @@ import Testing
                 try await caches[number % 2].set("k\(number)", "v\(number)")
                 try await caches[1 - number % 2].expect("k\(number)", "v\(number)")
             }
-            let ahead = Int64(second.core.clock.reading() >> 16) - Int64(first.core.clock.reading() >> 16)
+            let ahead = Int64(second.cluster.clock.reading() >> 16) - Int64(first.cluster.clock.reading() >> 16)
             #expect(abs(ahead) < 10_000)
         }
     }

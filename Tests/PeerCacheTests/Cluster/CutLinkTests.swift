@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTransport
@@ -16,17 +17,17 @@ import Testing
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
-            let members = (peers.map(\.core.me) + [ghost]).map { PlacementMember(id: $0) }
+            let members = (peers.map(\.cluster.me) + [ghost]).map { PlacementMember(id: $0) }
             let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)
             let key = try #require((0..<1_000).first { placement.owner(of: Slot(hash: caches[0].core.hash($0.keyBytes))) == ghost })
             try await caches[0].set(key, "v")
             try await eventually("both have a copy") { caches.allSatisfy { $0.peek(key) == "v" } }
-            let ids = peers.map(\.core.me) + [ghost]
+            let ids = peers.map(\.cluster.me) + [ghost]
             /// Once more where a peer has another member list since: one that is slow is suspected for a moment.
             let believe = {
-                for peer in peers where peer.core.table.routing.digest != placement.digest {
-                    peer.core.directory.follow(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
-                    peer.core.table.publish(Routing(placement: placement, me: peer.core.me, view: peer.core.table.routing.view))
+                for peer in peers where peer.cluster.table.routing.digest != placement.digest {
+                    peer.cluster.directory.follow(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
+                    peer.cluster.table.publish(Routing(placement: placement, me: peer.cluster.me, view: peer.cluster.table.routing.view))
                 }
             }
             believe()

@@ -5,6 +5,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// An owner that has just been cut off still holds its lease, and acknowledges writes that no replica receives.
 @Suite(.timeLimit(.minutes(3))) struct CutOffOwnerTests {
@@ -15,7 +16,7 @@ import Testing
     /// The majority confirms a crash long before the owner's lease for reads has ended.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.core.table.routing
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
             let keys = (0..<1_000).filter { routing.isOwned(rows.core.hash($0.keyBytes)) }, key = keys[0]
             lone.cutOff(from: others.compactMap(\.address))
             for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
@@ -25,7 +26,7 @@ import Testing
 
             let otherKey = rows.core.key(keys[1].keyBytes)
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 1_000_000_000)
-            #expect(await rows.core.owner.lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
+            #expect(await OwnerLocks(cache: rows.core).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
             async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
             async let update = expectError(.peerUnreachable) { try await rows.update(key) { $0 = "former owner" } }
             _ = try await (write, update)
@@ -37,7 +38,7 @@ import Testing
 
     @Test(arguments: [0, 1]) func lockedWriteKeepsItsLockWhileARenewalIsLate(caller: Int) async throws {
         try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
-            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).core, routing = owner.core.table.routing
+            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).core, routing = owner.cluster.table.routing
             let number = try #require((0..<1_000).first { routing.isOwned(cache.hash($0.keyBytes)) })
             try await Self.rows(owner).set(number, "old")
             let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
@@ -46,8 +47,8 @@ import Testing
                     try await LockedKeys([cache.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)
                 })
             for peer in cluster.peers[2...] { try await cluster.pause(peer) }
-            try await eventually("the renewal is late") { !owner.core.lease.allowsWrites }
-            let generation = owner.core.lease.generation
+            try await eventually("the renewal is late") { !owner.engine.replicator.lease.allowsWrites }
+            let generation = owner.engine.replicator.lease.generation
             async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
             try await Task.sleep(for: .milliseconds(100))
             #expect(Self.rows(owner).core.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
@@ -56,13 +57,13 @@ import Testing
                 try await group.waitForAll()
             }
             // On a busy machine the whole lease may lapse, which ends the wait.
-            #expect(try await isWritten || owner.core.lease.generation != generation)
+            #expect(try await isWritten || owner.engine.replicator.lease.generation != generation)
         }
     }
 
     @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.core.table.routing
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
             let keys = Array((0...).lazy.filter { routing.isOwned(rows.core.hash($0.keyBytes)) }.prefix(3))
             for key in keys { try await rows.set(key, "old") }
             try await eventually("the replicas have the values") { lone.snapshot().journalEntries == 0 }
@@ -70,7 +71,7 @@ import Testing
             lone.cutOff(from: others.compactMap(\.address))
             for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
             try await eventually("the connections are closed") {
-                others.allSatisfy { lone.core.directory.connection(to: $0.core.me) == nil }
+                others.allSatisfy { lone.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
             async let removal: Void = rows.invalidate(keys[0])
             async let write: Void? = try? rows.set(keys[1], "new")
@@ -101,7 +102,7 @@ import Testing
             let keys = try caches(owner).map { cache in
                 try #require(
                     (0..<10_000).first {
-                        owner.core.table.routing.holders(cache.core.hash($0.keyBytes), copies: 2) == minority.map(\.core.me)
+                        owner.cluster.table.routing.holders(cache.core.hash($0.keyBytes), copies: 2) == minority.map(\.cluster.me)
                     })
             }
             for (cache, key) in zip(caches(owner), keys) {
@@ -114,7 +115,7 @@ import Testing
             for peer in minority { peer.cutOff(from: majority.compactMap(\.address)) }
             for peer in majority { peer.cutOff(from: minority.compactMap(\.address)) }
             try await eventually("the connections are closed") {
-                majority.allSatisfy { owner.core.directory.connection(to: $0.core.me) == nil }
+                majority.allSatisfy { owner.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
             // On a busy machine the lease may end before a write, which then throws and promises nothing.
             var acknowledged: [Int] = []
@@ -136,14 +137,14 @@ import Testing
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
-            let core = caller.core, cache = Self.rows(caller).core
-            let number = try #require((0..<1_000).first { core.table.routing.owner(cache.hash($0.keyBytes)) == owner.core.me })
+            let core = caller.engine, cache = Self.rows(caller).core
+            let number = try #require((0..<1_000).first { core.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
             caller.cutOff(from: others.compactMap(\.address))
             for peer in others { peer.cutOff(from: [caller.address].compactMap(\.self)) }
-            try await eventually("the caller's lease has lapsed") { !core.lease.isHeld }
+            try await eventually("the caller's lease has lapsed") { !core.replicator.lease.isHeld }
 
-            core.pendingRemovals.remember(.older(HeldKey(cache.key(number.keyBytes), of: cache), than: core.mint(above: .zero)))
-            #expect(await !core.pendingRemovals.drain(core, within: .seconds(1)))
+            core.pendingRemovals.remember(.older(HeldKey(cache.key(number.keyBytes), of: cache), than: core.cluster.mint(above: .zero)))
+            #expect(await !core.pendingRemovals.drain(within: .seconds(1)))
             try await cluster.heal()
             try await eventually("the replay is confirmed") { core.pendingRemovals.isIdle }
         }

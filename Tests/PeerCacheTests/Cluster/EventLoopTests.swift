@@ -6,17 +6,19 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheQuorum
 
 /// The machines of the replicator take long in a large cluster; an event loop that waited for them would answer no pings meanwhile.
 @Suite struct EventLoopTests {
     @Test(arguments: [RequestKind.claim, .seal, .compare, .read])
     func noConnectionWaitsForTheMachines(because kind: RequestKind) async throws {
         try await withCluster(of: 1) { peers in
-            let core = peers[0].core
+            let peer = peers[0]
             try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in
-                let hasGoneOn = await whileTheMachinesAreBusy(core) { done in
-                    send(kind, core, over: connection) { _ in }
-                    send(.readClock, core, over: connection) { if case .success = $0 { done() } }
+                let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
+                    send(kind, peer, over: connection) { _ in }
+                    send(.readClock, peer, over: connection) { if case .success = $0 { done() } }
                 }
                 #expect(hasGoneOn, "\(kind)")
             }
@@ -25,10 +27,10 @@ import Testing
 
     /// Event loops take in writes, and send their copies.
     @Test func nobodyWaitsForTheMachinesToNoteAMissedCopy() async throws {
-        let core = try CachePeer(configuration: testConfiguration()).core
-        let hasGoneOn = await whileTheMachinesAreBusy(core) { done in
+        let peer = try CachePeer(configuration: testConfiguration())
+        let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
             Thread.detachNewThread {
-                core.replicator.missed(0, by: PeerID(high: 1, low: 1))
+                peer.engine.replicator.missed(0, by: PeerID(high: 1, low: 1))
                 done()
             }
         }
@@ -37,14 +39,14 @@ import Testing
 
     @Test func takeoverReportsAndReadinessDoNotWaitForTheVoters() async throws {
         try await withCluster(of: 1) { peers in
-            let peer = peers[0], core = peer.core
+            let peer = peers[0]
             try await ScriptedPeer.join(peer, weight: 0) { _, connection in
                 // A placement change does wait for the voters.
-                try await eventually("the peer is placed") { core.table.routing.present.count == 1 }
-                let hasGoneOn = await whileTheMachinesAreBusy(core, onlyVoters: true) { done in
+                try await eventually("the peer is placed") { peer.cluster.table.routing.present.count == 1 }
+                let hasGoneOn = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
                     // If each of these blocked a thread of the cooperative pool, none would be left for the report.
-                    for _ in 0..<200 { send(.seal, core, over: connection) { _ in } }
-                    send(.claim, core, over: connection) { answer in
+                    for _ in 0..<200 { send(.seal, peer, over: connection) { _ in } }
+                    send(.claim, peer, over: connection) { answer in
                         _ = (peer.readiness, peer.snapshot())
                         if case .success(let response) = answer, response.status == .ok { done() }
                     }
@@ -55,12 +57,12 @@ import Testing
     }
 
     @Test func sealRequestsAreRefusedWhenTheQueueIsFull() async throws {
-        let core = try CachePeer(configuration: testConfiguration()).core
+        let peer = try CachePeer(configuration: testConfiguration())
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
-        let isRefused = await whileTheMachinesAreBusy(core, onlyVoters: true) { done in
+        let isRefused = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
             // The first request may have left the queue to wait for the lock.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
-                core.voters.answer(Seal(placement: 0, slots: SlotSet()), scheme, until: .max, core) { if $0 == nil { done() } }
+                peer.voters.answer(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
             }
         }
         #expect(isRefused)
@@ -68,7 +70,7 @@ import Testing
 
     /// - Returns: whether `body` got something done while the locks of the machines were held.
     private func whileTheMachinesAreBusy(
-        _ core: LocalPeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
+        _ peer: CachePeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
     ) async -> Bool {
         await withCheckedContinuation { continuation in
             // A thread of its own: tasks wait for the lock too, and may be as many as there are threads for them.
@@ -78,18 +80,18 @@ import Testing
                     body { done.signal() }
                     return done.wait(timeout: .now() + .seconds(10)) == .success
                 }
-                let isDone = core.voters.state.withLock { _ in onlyVoters ? run() : core.replicator.state.withLock { _ in run() } }
+                let isDone = peer.voters.state.withLock { _ in onlyVoters ? run() : peer.engine.replicator.state.withLock { _ in run() } }
                 continuation.resume(returning: isDone)
             }
         }
     }
 
     private func send(
-        _ kind: RequestKind, _ core: LocalPeer, over connection: PeerConnection,
+        _ kind: RequestKind, _ peer: CachePeer, over connection: PeerConnection,
         completion: @escaping @Sendable (PeerConnection.Answer) -> Void
     ) {
         guard let slot = Slot(index: 0), let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2) else { return }
-        let digest = core.table.routing.digest, slots = SlotSet([slot])
+        let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])
         let value =
             switch kind {
             case .claim: PageWriter.claim(slots)

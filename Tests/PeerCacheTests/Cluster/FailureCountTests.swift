@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import NIOCore
 import PeerCacheCore
 import Testing
@@ -6,7 +7,7 @@ import Testing
 /// What an application sees fail is counted, and says of which key.
 @Suite(.timeLimit(.minutes(2))) struct FailureCountTests {
     private struct Broken: Error {}
-    private typealias Kind = PeerCacheError.Code.Kind
+    private typealias Kind = ErrorKind
 
     private func errors(_ cache: Cache<some Any, some Any>) -> [Kind: UInt64] {
         var counts: [Kind: UInt64] = [:]
@@ -39,7 +40,7 @@ import Testing
             try await expectError(.invalidConfiguration) { try await cache.remove("good", sourceVersion: 1) }
             #expect(errors(cache) == [.loadFailed: 21, .keyTooLong: 5, .invalidConfiguration: 1])
             #expect(errors(caches[1]) == [:], "it has answered, and failed nobody of its own")
-            let page = String(buffer: MetricsPage.text(MetricSource(peers[0].core, peers[0].transport)))
+            let page = String(buffer: MetricsPage.text(peers[0].figures))
             for (code, count) in ["loadFailed": 21, "keyTooLong": 5, "overloaded": 0] {
                 #expect(page.contains("peercache_operation_errors_total{\(cache.core.metrics.labels.text),code=\"\(code)\"} \(count)\n"))
             }

@@ -3,6 +3,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Sessions survive the loss of their owner although another cache keeps every store full.
 @Suite(.timeLimit(.minutes(3))) struct FullStoreTests {
@@ -28,11 +29,11 @@ import Testing
             let caller = cluster.peers[0], sessions = Self.sessions(caller)
             try await sessions.setMany(Dictionary(uniqueKeysWithValues: Self.sessionIDs.map { ($0, $0) }))
             for first in stride(from: 0, to: 4_000, by: 100) {
-                for peer in cluster.peers { for cache in peer.core.caches { cache.tick() } }
+                for peer in cluster.peers { for cache in peer.engine.caches.all { cache.tick() } }
                 try await round(caller, first..<first + 100)
             }
             for peer in cluster.peers {
-                #expect(peer.core.caches.reduce(0) { $0 + peer.core.store.evictions(of: $1.index) } > 1_000)
+                #expect(peer.engine.caches.all.reduce(0) { $0 + peer.engine.store.evictions(of: $1.index) } > 1_000)
             }
             try await cluster.kill(cluster.peers[1])
             try await cluster.settle()

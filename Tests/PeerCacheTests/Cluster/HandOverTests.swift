@@ -3,6 +3,7 @@ import PeerCacheStore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheCore
 @testable import PeerCacheProtocol
 
@@ -86,8 +87,8 @@ struct HandOverTests {
             for key in 0..<keys { try await caches[0].set(key, "set \(key)") }
             func raiseFloors(_ peers: [CachePeer]) {
                 for peer in peers {
-                    let stamp = peer.core.mint(above: .zero)
-                    for slot in Slot.all { for bucket in BucketIndex.all(of: slot) { peer.core.store.raiseFloor(of: bucket, to: stamp) } }
+                    let stamp = peer.cluster.mint(above: .zero)
+                    for slot in Slot.all { for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseFloor(of: bucket, to: stamp) } }
                 }
             }
             let fourth = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
@@ -152,7 +153,7 @@ struct HandOverTests {
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
                 for key in stride(from: 0, to: Self.keys, by: 3) { try await cache.expect(key, "set \(key)") }
                 #expect(loads.value == 0)
-                #expect(third.core.counters.value(.warmHits) > 0)
+                #expect(third.cluster.counters.value(.warmHits) > 0)
             }
         }
     }
@@ -193,15 +194,15 @@ struct HandOverTests {
                 let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
                 for peer in peers { _ = peer.cache("strict", key: Int.self, value: String.self, options: options) }
                 try await eventually("all vote") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 } }
-                #expect(Slot.all.allSatisfy { peers[0].core.store.isHeld($0) && peers[1].core.store.isHeld($0) })
+                #expect(Slot.all.allSatisfy { peers[0].engine.store.isHeld($0) && peers[1].engine.store.isHeld($0) })
             }
             var unknown = 0
             for key in 0..<50 {
                 let bytes = key.keyBytes, core = caches[0].core, hash = core.hash(bytes)
-                let isOther = peers[1].core.table.routing.isOwned(hash)
+                let isOther = peers[1].cluster.table.routing.isOwned(hash)
                 // Until they had the cache, they held slots for two copies.
                 try await eventually(isOther ? "it has the slot" : "it has forgotten the slot") {
-                    switch await core.fetch(core.key(bytes), from: peers[1].core.me, patience: .init(.seconds(5))) {
+                    switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, patience: .init(.seconds(5))) {
                     case .unknown: !isOther
                     case .absent: isOther
                     case .held, .refused: false
@@ -210,8 +211,9 @@ struct HandOverTests {
                 if !isOther { unknown += 1 }
                 // Nor has it a page of the slot: once an empty one passed for all there is, and the keys were lost.
                 let isPage = { () async -> Bool in
-                    let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].core.table.routing.digest
-                    return await peers[0].core.ask(.pull(pull, since: 0, placement: digest), of: peers[1].core.me, call: 0) != .notHeld
+                    let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].cluster.table.routing.digest
+                    return await peers[0].engine.replicator.ask(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
+                        != .notHeld
                 }
                 if isOther { try await eventually("it has taken the cache in", isPage) } else { #expect(await !isPage()) }
             }
@@ -244,15 +246,15 @@ struct HandOverTests {
             try await fill(caches[0])
             try await eventually("copies everywhere") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
             // Writes of which the other holder hears nothing.
-            let core = peers[0].core, typeless = caches[0].core, pulled = peers[1].core.counters.value(.bytesPulled)
+            let core = peers[0].engine, typeless = caches[0].core, pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
                 let bytes = key.keyBytes, hash = typeless.hash(bytes)
-                guard core.table.routing.owner(hash) == core.me else { continue }
+                guard core.cluster.routing.isOwned(hash) else { continue }
                 let content: Content =
                     changed.count.isMultiple(of: 2) ? .tombstone() : .value(.init(string: "new \(key)"), ttl: nil, isFill: false)
                 _ = typeless.owner.store(KeyOwner.Write(content: content), to: typeless.key(bytes))
-                core.replicator.missed(hash, by: peers[1].core.me)
+                core.replicator.missed(hash, by: peers[1].cluster.me)
                 changed.append(key)
             }
             try await eventually("fetched") {
@@ -261,7 +263,7 @@ struct HandOverTests {
                     return position.isMultiple(of: 2) ? held == nil : held?.bytes == .init(string: "new \(key)")
                 }
             }
-            try await eventually("the transfer is counted") { peers[1].core.counters.value(.bytesPulled) > pulled }
+            try await eventually("the transfer is counted") { peers[1].cluster.counters.value(.bytesPulled) > pulled }
             try await eventually("nothing left to do") { peers.allSatisfy { $0.readiness.isReady } }
         }
     }

@@ -4,6 +4,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Caches that only some peers have registered: the others keep and serve their values all the same.
 @Suite(.timeLimit(.minutes(2)), .serialized) struct HostingTests {
@@ -146,14 +147,15 @@ import Testing
                     name: [66], type: 1, copies: 2, ackedBy: 3, nearMilliseconds: 0, staleMilliseconds: .max, isVersioned: false,
                     isRelayed: false),
             ]
-            for cache in wrong { #expect(peer.core.host(cache) == nil) }
-            #expect(peer.core.caches.isEmpty)
+            let hosting = try #require(peer.engine.plugins.all.first as? CacheHosting)
+            for cache in wrong { #expect(hosting.host(cache) == nil) }
+            #expect(peer.engine.caches.all.isEmpty)
             let right = WireCache(
                 name: [67], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: .max, staleMilliseconds: 0, isVersioned: true,
                 isRelayed: false)
-            #expect(peer.core.host(right) != nil)
-            #expect(peer.core.host(right) == nil, "it is known")
-            #expect(peer.core.caches.count == 1 && peer.core.problem == nil)
+            #expect(hosting.host(right) != nil)
+            #expect(hosting.host(right) == nil, "it is known")
+            #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.problem == nil)
         }
     }
 }

@@ -4,6 +4,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A join loses no session, increment or invalidation, even if values expire, an owner stalls or discovery is late.
 @Suite(.timeLimit(.minutes(3))) struct JoinFaultTests {
@@ -69,7 +70,7 @@ import Testing
             try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
             try await writeAndExpire(keys, in: cluster)
             let bucket = BucketIndex(hash: Self.expiring(first).core.hash(keys[0].keyBytes))
-            try #require(first.core.store.floor(of: bucket) > .zero, "the expiry has raised the watermark")
+            try #require(first.engine.store.floor(of: bucket) > .zero, "the expiry has raised the watermark")
 
             try await cluster.join()
             try await expectAllSessions(in: cluster)
@@ -122,7 +123,8 @@ import Testing
         } prepare: {
             _ = Self.sessions($0)
         } _: { cluster in
-            let (owner, other) = (cluster.peers[0], cluster.peers[1]), cache = Self.sessions(owner).core, routing = owner.core.table.routing
+            let (owner, other) = (cluster.peers[0], cluster.peers[1]), cache = Self.sessions(owner).core,
+                routing = owner.cluster.table.routing
             let candidates = Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(100))
             try await Self.sessions(other).setMany(Self.entries(candidates, 0))
             try await cluster.pause(owner)
@@ -131,7 +133,9 @@ import Testing
                 cluster.peers.count == 4 && other.membersPresent.ids.contains(cluster.peers[3].id)
             }
             let newcomer = cluster.peers[3]
-            func movedKeys() -> [Int] { candidates.filter { other.core.table.routing.owner(cache.hash($0.keyBytes)) == newcomer.core.me } }
+            func movedKeys() -> [Int] {
+                candidates.filter { other.cluster.table.routing.owner(cache.hash($0.keyBytes)) == newcomer.cluster.me }
+            }
             try await eventually("the new peer owns some of the counters") { !movedKeys().isEmpty }
             let keys = movedKeys()
 

@@ -5,6 +5,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(2))) struct KeysTests {
     /// All pages.
@@ -60,10 +61,10 @@ import Testing
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
             // One voter of three has missed a removal, and one a value.
-            let core = caches[0].core, stamp = core.peer.mint(above: .zero)
+            let core = caches[0].core, stamp = core.cluster.mint(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
-                let voters = core.peer.table.routing.holders(core.hash(key.keyBytes), copies: 3)
-                return voters.compactMap { voter in caches.first { $0.core.peer.me == voter }?.core }
+                let voters = core.cluster.table.routing.holders(core.hash(key.keyBytes), copies: 3)
+                return voters.compactMap { voter in caches.first { $0.core.cluster.me == voter }?.core }
             }
             for voter in voters(of: 299).prefix(2) {
                 voter.key(299.keyBytes).withView { #expect(voter.apply(.tombstone(version: nil), to: $0, stamp: stamp) == .stored) }

@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheTransport
 import Testing
 
@@ -92,7 +93,7 @@ import Testing
             try await Task.sleep(for: .milliseconds(600))
             for task in reading { task.cancel() }
             for task in reading { _ = await task.result }
-            let asked = { peer.core.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
+            let asked = { peer.cluster.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
             try await eventually("nothing is asked for", seconds: 2) { asked() < 10 }
         }
     }

@@ -1,5 +1,7 @@
 import NIOCore
 @testable import PeerCache
+@testable import PeerCacheRPC
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTransport
@@ -13,16 +15,20 @@ import Testing
     ) async throws -> ResponseStatus {
         let core = caller.core, now = Int64(ClusterClock.wallMilliseconds)
         let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
-        let kind: RequestKind = if case .tombstone = content { .remove } else { .set }
-        let result = await core.peer.call(
-            owner.core.me, patience: Patience(.seconds(20)), large: content.large, mustSend: false
-        ) { id, _, frames in
-            core.withRequest(kind, about: key.keyBytes, bringing: content) { request in
-                (request.id, request.stamp, request.deadlineMilliseconds) = (id, stamp, deadline)
-                frames.append(request)
-            }
-        }
-        return try result.get().status
+        let message = core.message(.write(begun: stamp, fence: .zero, keepsNear: false), key: key.keyBytes, content: content)
+        return try await send(message, from: core.cluster, to: owner, timeoutMilliseconds: deadline)
+    }
+
+    /// Sends a request that claims another timeout than the time for which this test waits.
+    private func send(_ message: Message, from cluster: Cluster, to owner: CachePeer, timeoutMilliseconds: UInt32) async throws
+        -> ResponseStatus
+    {
+        let connection = try #require(cluster.directory.connection(to: owner.cluster.me))
+        return try await connection.call(
+            deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000, large: message.content?.large
+        ) {
+            message.encode(id: $0, timeoutMilliseconds: timeoutMilliseconds, into: &$1)
+        }.get().status
     }
 
     private func value(_ text: String) throws -> Content {
@@ -34,7 +40,7 @@ import Testing
         let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
-            let key = try #require((0..<100).first { peers[0].core.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { peers[0].cluster.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
             try await body(peers[0], caches[1], key)
         }
     }
@@ -57,23 +63,20 @@ import Testing
     /// The first attempt of a `set` is stuck on a connection. The caller repeats it on another one, and then removes the key.
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
-            let core = cache.core, first = Stamp(clock: core.peer.clock.mint(above: 0), origin: 0), content = try value("v")
-            func send(_ kind: RequestKind, _ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
-                try await core.send(
-                    kind, content, of: core.key(key.keyBytes), stamp: begun, to: owner.core.me, patience: Patience(.seconds(20))
-                ) {
-                    // Without a deadline, only the fence can reject the attempt.
-                    ($0.guardStamp, $0.deadlineMilliseconds) = (fence, 0)
-                }.get().status
+            let core = cache.core, first = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
+            func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
+                let message = core.message(.write(begun: begun, fence: fence, keepsNear: false), key: key.keyBytes, content: content)
+                // Without a deadline, only the fence can reject the attempt.
+                return try await self.send(message, from: core.cluster, to: owner, timeoutMilliseconds: 0)
             }
-            let later = Stamp(clock: core.peer.clock.mint(above: 0), origin: 0)
-            #expect(try await send(.set, content, begun: later, fence: first) == .ok)
+            let later = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0)
+            #expect(try await send(content, begun: later, fence: first) == .ok)
             try await cache.remove(key)
-            #expect(try await send(.set, content, begun: first, fence: .zero) == .notOwner)
+            #expect(try await send(content, begun: first, fence: .zero) == .notOwner)
             #expect(try await cache.get(key) == nil)
 
             // A fence in the future would block the writes of all peers.
-            #expect(try await send(.set, content, begun: later, fence: Stamp(clock: .max, origin: 0)) == .ok)
+            #expect(try await send(content, begun: later, fence: Stamp(clock: .max, origin: 0)) == .ok)
         }
     }
 
@@ -118,7 +121,7 @@ import Testing
     /// What a caller sends says when it began, so that the time in its own queues counts.
     @Test func aCallSaysWhenItBegan() async throws {
         try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
-            let before = peer.core.clock.reading(), stamps = Lock<[Stamp]>([])
+            let before = peer.cluster.clock.reading(), stamps = Lock<[Stamp]>([])
             let note: ScriptedPeer.Answer = { request, _ in
                 if request.kind == .set || request.kind == .remove { stamps.withLock { $0.append(request.stamp) } }
                 return false
@@ -128,7 +131,7 @@ import Testing
                 try await cache.set(1, "v")
                 try await cache.remove(1)
             }
-            let after = peer.core.clock.reading()
+            let after = peer.cluster.clock.reading()
             #expect(stamps.withLock { $0.count } == 2)
             #expect(stamps.withLock { $0.allSatisfy { before <= $0.clock && $0.clock <= after } })
         }

@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import Testing
 
@@ -69,10 +70,10 @@ import Testing
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
             let former = caches[0].core
-            let key = try #require((0..<100).first { !former.peer.table.routing.isOwned(former.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.hash($0.keyBytes)) })
             try await caches[1].set(key, "v")
             try await eventually("the copy is there") { former.held(former.key(key.keyBytes)) != nil }
-            let lease = Lease(stamp: former.peer.mint(above: .zero), placement: 0)
+            let lease = Lease(stamp: former.cluster.mint(above: .zero), placement: 0)
             let load = await former.owner.findOrLoad(former.key(key.keyBytes), lease: lease)
             guard case .unsettled = load else {
                 Issue.record("\(load)")

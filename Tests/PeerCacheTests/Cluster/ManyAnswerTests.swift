@@ -4,6 +4,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// What a caller makes of answers to `getMany` that no owner should give.
 @Suite(.timeLimit(.minutes(2))) struct ManyAnswerTests {
@@ -104,7 +105,7 @@ import Testing
             }
             for key in stride(from: 3, to: 103, by: 10) {
                 let error = await #expect(throws: (any Error).self) { try await caches[0].getMany([key, key + 1]) }
-                let isMine = peers[0].core.table.routing.isOwned(caches[0].core.hash(key.keyBytes))
+                let isMine = peers[0].cluster.table.routing.isOwned(caches[0].core.hash(key.keyBytes))
                 #expect(isMine ? error is Broken : (error as? PeerCacheError)?.code == .loadFailed, "\(error as Any)")
             }
             let failed = calls.withLock { $0.filter { $0 % 10 == 3 } }

@@ -7,6 +7,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(2))) struct MinorityWriteTests {
     /// The scripted owner has the lower id, so it is the majority of a cluster of two.
@@ -16,11 +17,11 @@ import Testing
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }) { owner, _ in
-                try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 let isPaused = Lock(true)
                 defer { isPaused.withLock { $0 = false } }
                 group.next().execute { while isPaused.withLock(\.self) { Thread.sleep(forTimeInterval: 0.01) } }
-                try await eventually("the lease has lapsed") { peer.core.lease.hasLapsed }
+                try await eventually("the lease has lapsed") { peer.engine.replicator.lease.hasLapsed }
                 try await expectError(.peerUnreachable) {
                     if isBatch { try await cache.setMany([1: 1, 2: 2]) } else { try await cache.set(1, 1) }
                 }

@@ -6,6 +6,7 @@ import Testing
 import WireSamples
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(2)), .serialized) struct ObserverTests {
     private static let options = CacheOptions(nearFor: .zero)
@@ -150,11 +151,11 @@ import WireSamples
         try await withCluster(of: 2, configure: { $0.security = .insecure }) { peers in
             let caches = peers.map(cache)
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
-            let before = try #require(peers[0].core.directory.connection(to: peers[1].core.me))
-            let impostor = Task { try await ask([], as: peers[1].core.me, port: port) }
-            try await eventually("it is connected") { peers[0].core.directory.observerCount == 1 }
-            #expect(peers[0].core.directory.connection(to: peers[1].core.me) === before)
-            #expect(peers[0].core.directory.all().count == 1)
+            let before = try #require(peers[0].cluster.directory.connection(to: peers[1].cluster.me))
+            let impostor = Task { try await ask([], as: peers[1].cluster.me, port: port) }
+            try await eventually("it is connected") { peers[0].cluster.directory.observerCount == 1 }
+            #expect(peers[0].cluster.directory.connection(to: peers[1].cluster.me) === before)
+            #expect(peers[0].cluster.directory.all().count == 1)
             for key in 0..<20 { try await caches[0].set(key, "value \(key)") }
             for key in 0..<20 { try await caches[0].expect(key, "value \(key)") }
             impostor.cancel()  // it ends with the peer

@@ -3,6 +3,8 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheRPC
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(2))) struct PeerLifeTests {
     /// Web frameworks hide the error, and each request took two seconds.
@@ -51,7 +53,7 @@ import Testing
 
     @Test func operationsGoOnWhenOthersHaveBeenFound() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .seconds(60) })
-        let life = peer.core.life
+        let life = peer.cluster.life
         #expect(life.start())
         #expect(!life.start(), "run() was called before")
         let operation = Task { try await life.started() }

@@ -7,6 +7,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A read ends at the deadline of the call, unless its owner is responsive and may be loading the value.
 ///
@@ -26,7 +27,7 @@ import Testing
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero, throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: answer) { owner, _ in
-                try await eventually("the scripted peer owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 do {
                     _ = try await cache.get(1)
                     hasWaited.withLock { $0 = true }

@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol

@@ -2,6 +2,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheTransport
 
 @Suite(.timeLimit(.minutes(2))) struct ReplacedConnectionTests {
@@ -12,7 +13,7 @@ import Testing
     /// After a network fault, a fresh connection can answer while replicated writes are still stuck on the one that it has replaced.
     @Test func replicaCopiesSlotAgainIfReplacedConnectionBreaks() async throws {
         try await withTestCluster(2, prepare: { _ = Self.rows($0) }) { cluster in
-            let (owner, replica) = (cluster.peers[0].core, cluster.peers[1].core), rows = Self.rows(cluster.peers[1])
+            let (owner, replica) = (cluster.peers[0].cluster, cluster.peers[1].cluster), rows = Self.rows(cluster.peers[1])
             let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.core.hash($0.keyBytes)) })
             let current = try #require(owner.directory.connection(to: replica.me))
             // It never sends anything.
@@ -27,7 +28,7 @@ import Testing
             try await eventually("the owner has asked several times") { owner.counters.value(.peerRequests) > requests + 5 }
             #expect(cluster.peers[1].snapshot().journalEntries == 1, "The write must not count as replicated yet.")
 
-            owner.copies.lost(to: replica.me, owner)
+            cluster.peers[0].engine.writes.copies.lost(to: replica.me)
             owner.directory.remove(replaced)
             try await eventually("the replica has copied the slot") { replica.counters.value(.bytesPulled) > pulled }
             try await eventually("the write counts as replicated") { cluster.peers[1].snapshot().journalEntries == 0 }

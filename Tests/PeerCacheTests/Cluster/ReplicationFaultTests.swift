@@ -8,6 +8,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Acknowledged writes survive joins, pauses, partitions and crashes.
 @Suite(.timeLimit(.minutes(3))) struct ReplicationFaultTests {
@@ -20,7 +21,7 @@ import Testing
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> { peer.cache("rows", key: Int.self, value: String.self) }
 
     private func keys(_ count: Int, ownedBy peer: CachePeer) -> [Int] {
-        let cache = Self.sessions(peer).core, routing = peer.core.table.routing
+        let cache = Self.sessions(peer).core, routing = peer.cluster.table.routing
         return Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(count))
     }
 
@@ -43,9 +44,9 @@ import Testing
 
     /// Raises the eviction watermarks, as the expiry of another cache's values does.
     private func raiseWatermarks(at peer: CachePeer) {
-        let stamp = peer.core.mint(above: .zero)
+        let stamp = peer.cluster.mint(above: .zero)
         for slot in Slot.all {
-            for bucket in BucketIndex.all(of: slot) { peer.core.store.raiseFloor(of: bucket, to: stamp) { _ in .zero } }
+            for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseFloor(of: bucket, to: stamp) { _ in .zero } }
         }
     }
 
@@ -106,9 +107,9 @@ import Testing
         try await runAlone(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
             let cache = Self.sessions(peer)
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .claim ? nil : .ok }) { _, _ in
-                try await eventually("both are placed") { peer.core.table.routing.placement.members.count == 2 }
+                try await eventually("both are placed") { peer.cluster.table.routing.placement.members.count == 2 }
                 // The other member may have owned any slot while this peer was declared dead.
-                peer.core.updater.returned(peer.core)
+                peer.engine.updater.returned()
                 let key = keys(1, ownedBy: peer)[0]
                 async let read = expectError(.peerUnreachable) { _ = try await cache.get(key) }
                 async let write = expectError(.peerUnreachable) { try await cache.set(key, 1) }
@@ -155,13 +156,13 @@ import Testing
         try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { first in
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
-                try await eventually("the second peer serves") { second.core.life.speaksAsOwner }
-                try await eventually("both are placed") { first.core.table.routing.placement.members.count == 2 }
+                try await eventually("the second peer serves") { second.cluster.life.speaksAsOwner }
+                try await eventually("both are placed") { first.cluster.table.routing.placement.members.count == 2 }
                 try await Task.sleep(for: .milliseconds(200))
                 // On a busy machine the search may have reached its time limit.
-                #expect(!first.core.life.speaksAsOwner || started.duration(to: .now) >= GossipConfiguration().searchMax)
+                #expect(!first.cluster.life.speaksAsOwner || started.duration(to: .now) >= GossipConfiguration().searchMax)
                 discovery.answer.withLock { $0 = seeds }
-                try await eventually("the first peer serves") { first.core.life.speaksAsOwner }
+                try await eventually("the first peer serves") { first.cluster.life.speaksAsOwner }
             }
         }
     }
@@ -182,7 +183,7 @@ import Testing
             try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
                 try await waitUntilSettled([newcomer])
                 for key in 0..<40 { await versioned(newcomer).invalidate(key) }
-                try await eventually("the invalidations are confirmed") { newcomer.core.pendingRemovals.isIdle }
+                try await eventually("the invalidations are confirmed") { newcomer.engine.pendingRemovals.isIdle }
 
                 addresses.known.withLock { $0 = peers.compactMap(\.address) }
                 try await waitUntilSettled(peers + [newcomer])
@@ -230,11 +231,11 @@ import Testing
             try await set(keys, to: 1, at: peers[1])
             // The next write reaches the last replica, and the owner crashes before it reaches the successor.
             for key in keys {
-                let third = peers[0].core.table.routing.holders(Self.sessions(peers[0]).core.hash(key.keyBytes), copies: 3)[2]
-                let cache = Self.sessions(try #require(peers.first { $0.core.me == third })).core, hashed = cache.key(key.keyBytes)
+                let third = peers[0].cluster.table.routing.holders(Self.sessions(peers[0]).core.hash(key.keyBytes), copies: 3)[2]
+                let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).core, hashed = cache.key(key.keyBytes)
                 try await eventually("the replica has the first write") { cache.held(hashed) != nil }
                 var newer = try #require(cache.held(hashed))
-                (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].core.mint(above: newer.stamp))
+                (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].cluster.mint(above: newer.stamp))
                 #expect(cache.takeIn(newer, as: hashed))
             }
             try await cluster.kill(peers[0])
@@ -249,7 +250,7 @@ import Testing
             for cache in peers[1...].map({ Self.sessions($0).core }) {
                 for key in keys.map({ cache.key($0.keyBytes) }) {
                     try await eventually("the replica is evicted") {
-                        key.withView { cache.peer.store.drop(cache.id(key.hash), $0.bytes.bytes) }
+                        key.withView { cache.store.drop(cache.id(key.hash), $0.bytes.bytes) }
                     }
                 }
             }
@@ -271,8 +272,8 @@ import Testing
             }
             try await start(configuration) { caller in
                 try await waitUntilSettled([owner, caller])
-                try await eventually("one connection is left") { owner.core.directory.connectionCount(to: caller.core.me) == 1 }
-                let connection = try #require(owner.core.directory.connection(to: caller.core.me)), room = 1 << 30
+                try await eventually("one connection is left") { owner.cluster.directory.connectionCount(to: caller.cluster.me) == 1 }
+                let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), room = 1 << 30
                 await withCheckedContinuation { taken in connection.whenRoom(for: room, answering: .max, isKept: false) { taken.resume() } }
                 try await withThrowingTaskGroup(of: String?.self) { group in
                     for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
@@ -297,7 +298,7 @@ import Testing
         try await runAlone(testConfiguration { $0.limits.requestsPerPeerMax = 16 }) { peer in
             try await ScriptedPeer.join(peer, weight: 1) { other, _ in
                 try await eventually("a renewal arrives") { other.renewalCount > 0 }
-                let connection = try #require(peer.core.directory.connection(to: other.id)), isFull = Lock(false)
+                let connection = try #require(peer.cluster.directory.connection(to: other.id)), isFull = Lock(false)
                 try await eventually("the table is full") {
                     for _ in 0..<16 {
                         connection.call(nowNanoseconds: .max / 2, deadlineNanoseconds: .max) { answer in
@@ -320,7 +321,7 @@ import Testing
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
             try await waitUntilSettled(peers)
-            let ownersRouting = peers[0].core.table.routing, other = caches[1].core
+            let ownersRouting = peers[0].cluster.table.routing, other = caches[1].core
             let key = try #require((0..<100).first { ownersRouting.isOwned(other.hash($0.keyBytes)) })
             try await caches[0].set(key, "v")
             if case .absent = await other.joinLoad(other.key(key.keyBytes), offers: false) { Issue.record("The key was reported missing.") }

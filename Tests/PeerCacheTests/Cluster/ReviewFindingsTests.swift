@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTransport
@@ -68,7 +69,7 @@ import WireSamples
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let (core, hash) = (peers[0].core, new.core.hash)
+            let (core, hash) = (peers[0].cluster, new.core.hash)
             let key = try #require((0..<100).first { core.table.routing.owner(hash($0.keyBytes)) == core.me })
             try await new.set(key, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
@@ -155,10 +156,11 @@ import WireSamples
             defer { run.cancel() }
             try await eventually("it is known") { caller.snapshot().memberCount == 1 }
             for isStopping in [false, true] {
-                if isStopping { newcomer.core.life.stop(newcomer.transport) }  // before it has found anybody
-                for kind in [RequestKind.get, .set] {
-                    let answer = await cache.core.call(newcomer.core.me, kind, about: 1.keyBytes, patience: Patience(.seconds(10)))
-                    #expect(try answer.get().status == .notOwner, "stopping: \(isStopping)")
+                if isStopping { newcomer.cluster.life.stop(newcomer.transport) }  // before it has found anybody
+                for request in [Request.get(loadedBy: .owner), .write(begun: .zero, fence: .zero, keepsNear: false)] {
+                    let message = cache.core.message(request, key: 1.keyBytes)
+                    let response = await caller.cluster.call(newcomer.cluster.me, message, patience: Patience(.seconds(10)))
+                    #expect(response.status == .notOwner, "stopping: \(isStopping)")
                 }
             }
         }
@@ -166,16 +168,17 @@ import WireSamples
 
     /// Transport and membership shell held each other, and with them the store.
     @Test func aPeerThatHasRunIsFreed() async throws {
-        weak var leaked: LocalPeer?
+        weak var store: ByteStore?
+        weak var cluster: Cluster?
         func run() async throws {
             try await runAlone(testConfiguration()) { peer in
-                leaked = peer.core
+                (store, cluster) = (peer.engine.store, peer.cluster)
                 let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                 try await cache.expect(1, "row 1")
             }
         }
         try await run()
-        try await eventually("freed") { leaked == nil }
+        try await eventually("freed") { store == nil && cluster == nil }
     }
 
     /// A deploy that changes the type: what an owner of the old version encodes cannot be decoded, and that is a miss, not an error.

@@ -6,6 +6,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Caches whose reads meet every completed write.
 @Suite(.serialized) struct StrictCacheTests {
@@ -64,11 +65,11 @@ import Testing
         try await withStrictCluster(of: 3) { peers, caches in
             let key = caches[0].core.key(1.keyBytes)
             try await caches[0].set(1, "old")
-            let owner = try #require(peers[0].core.table.routing.owner(key.hash))
-            let asker = try #require(caches.first { $0.core.peer.me != owner }).core, stamp = asker.peer.mint(above: .zero)
-            let answer = await asker.call(owner, .removeOlder, about: key.bytes, patience: Patience(.seconds(5))) { $0.stamp = stamp }
-            #expect(try answer.get().status == .ok)
-            #expect(caches.first { $0.core.peer.me == owner }?.core.held(key) == nil)
+            let owner = try #require(peers[0].cluster.table.routing.owner(key.hash))
+            let asker = try #require(caches.first { $0.core.cluster.me != owner }).core, stamp = asker.cluster.mint(above: .zero)
+            let message = asker.message(.removeOlder(than: stamp), key: key.bytes)
+            #expect(await asker.cluster.call(owner, message, patience: Patience(.seconds(5))).status == .ok)
+            #expect(caches.first { $0.core.cluster.me == owner }?.core.held(key) == nil)
         }
     }
 
@@ -159,19 +160,19 @@ import Testing
             let cores = caches.map(\.core), late = cores[2]
             let hashes = (0..<40).map { cores[0].hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
-                let stamp = peers[0].core.mint(above: .zero)
+                let stamp = peers[0].cluster.mint(above: .zero)
                 for core in cores.prefix(2) {
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
-                    _ = core.key(key.keyBytes).withView { key in content.withView { core.store($0, to: key, stamp: stamp) } }
+                    _ = core.key(key.keyBytes).withView { key in content.withView { core.apply($0, to: key, stamp: stamp) } }
                 }
-                if key.isMultiple(of: 4) { late.peer.store.raiseFloor(of: BucketIndex(hash: hash), to: stamp) }
-                peers[key % 2].core.replicator.missed(hash, by: peers[2].core.me)
+                if key.isMultiple(of: 4) { late.store.raiseFloor(of: BucketIndex(hash: hash), to: stamp) }
+                peers[key % 2].engine.replicator.missed(hash, by: peers[2].cluster.me)
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
             func isHeld(_ key: Int) -> Bool { late.held(late.key(key.keyBytes)) != nil }
             try await eventually("repaired") { hashes.indices.allSatisfy { isHeld($0) || dropped.contains(BucketIndex(hash: hashes[$0])) } }
             for key in stride(from: 0, to: 40, by: 4) { #expect(!isHeld(key)) }
-            #expect(peers.prefix(2).reduce(0) { $0 + $1.core.counters.value(.bucketsRepaired) } > 0)
+            #expect(peers.prefix(2).reduce(0) { $0 + $1.cluster.counters.value(.bucketsRepaired) } > 0)
             #expect(late.counters.value(.served) == 0)
         }
     }
@@ -190,9 +191,9 @@ import Testing
             let caches = peers.map { $0.cache("strict", key: Int.self, value: String.self, options: options) }
             try await eventually("all vote") { isVoting(peers) }
             try await caches[0].set(1, "small")
-            let before = peers[0].core.counters.value(.copiesSent)
+            let before = peers[0].cluster.counters.value(.copiesSent)
             try await expectError(.indeterminate) { try await caches[0].set(1, String(repeating: "x", count: 1_200_000)) }
-            #expect(peers[0].core.counters.value(.copiesSent) == before + 2)
+            #expect(peers[0].cluster.counters.value(.copiesSent) == before + 2)
             #expect(try await caches[1].get(1) == nil)
         }
     }

@@ -7,6 +7,7 @@ import Synchronization
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A new owner answers reads with the previous owner's values while it is still fetching their slots.
 @Suite(.timeLimit(.minutes(3))) struct TakeoverReadTests {
@@ -28,8 +29,8 @@ import Testing
             let newcomer = try CachePeer(configuration: configuration)
             _ = Self.rows(newcomer)
             try await gracefully(newcomer) {
-                try await eventually("the transfer has begun") { newcomer.core.counters.value(.bytesPulled) > 0 }
-                let owned = (0..<6_000).filter { newcomer.core.table.routing.isOwned(hash($0, newcomer)) }
+                try await eventually("the transfer has begun") { newcomer.cluster.counters.value(.bytesPulled) > 0 }
+                let owned = (0..<6_000).filter { newcomer.cluster.table.routing.isOwned(hash($0, newcomer)) }
                 try await body(old, newcomer, owned.sorted { hash($0, newcomer) < hash($1, newcomer) }.suffix(20))
             }
         }
@@ -44,16 +45,16 @@ import Testing
                 #expect(try await Self.rows(peer).getMany(keys).count == keys.count)
             }
             // On a busy machine a forwarded read can time out, and its slot is then fetched.
-            #expect(keys.count { newcomer.core.isServing(hash($0, newcomer)) } < keys.count / 2)
+            #expect(keys.count { newcomer.engine.replicator.isServing(hash($0, newcomer)) } < keys.count / 2)
         }
     }
 
     @Test func missWaitsForItsSlot() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let lowest = hash(keys[0], newcomer), routing = newcomer.core.table.routing
+            let lowest = hash(keys[0], newcomer), routing = newcomer.cluster.table.routing
             let missing = try #require((6_000..<99_000).first { hash($0, newcomer) > lowest && routing.isOwned(hash($0, newcomer)) })
             try await Self.rows(old).expect(missing, nil)
-            #expect(newcomer.core.isServing(hash(missing, newcomer)))
+            #expect(newcomer.engine.replicator.isServing(hash(missing, newcomer)))
         }
     }
 
@@ -77,30 +78,30 @@ import Testing
             (found.bytes, found.stamp) = (ByteBuffer(string: large), found.stamp.successor)
             cache.takeIn(found, as: cache.key(keys[0].keyBytes))
             try await Self.rows(old).expect(keys[0], large)
-            #expect(newcomer.core.isServing(hash(keys[0], newcomer)))
+            #expect(newcomer.engine.replicator.isServing(hash(keys[0], newcomer)))
         }
     }
 
     @Test func readsBeyondTheLimitWaitForTheirSlots() async throws {
         try await duringTakeover { old, newcomer, keys in
             try await Self.rows(old).expect(keys[0], Self.value)
-            let others = newcomer.core.replicator.forwardedReads.exchange(KeyOwner.maxForwardedReads, ordering: .relaxed)
+            let others = newcomer.engine.replicator.forwardedReads.exchange(KeyOwner.maxForwardedReads, ordering: .relaxed)
             #expect(others == 0)
             try await Self.rows(old).expect(keys[19], Self.value)
-            #expect(newcomer.core.isServing(hash(keys[19], newcomer)))
+            #expect(newcomer.engine.replicator.isServing(hash(keys[19], newcomer)))
         }
     }
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfItsRemoval() async throws {
         try await duringTakeover { old, newcomer, keys in
-            Self.rows(newcomer).core.clearHere(upTo: newcomer.core.mint(above: .zero))
+            Self.rows(newcomer).core.clearHere(upTo: newcomer.cluster.mint(above: .zero))
             for key in keys { try await Self.rows(old).expect(key, nil) }
         }
     }
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfTheRemovalOfItsTag() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let cache = Self.rows(old).core, clock = newcomer.core.mint(above: .zero).clock
+            let cache = Self.rows(old).core, clock = newcomer.cluster.mint(above: .zero).clock
             let tag = cache.tagNames.hash("all")
             Self.rows(newcomer).core.removeHere([TagRemovalRecord(tag: tag, clock: clock)])
             for key in keys { try await Self.rows(old).expect(key, nil) }

@@ -3,6 +3,7 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A virtual machine was cloned while it ran: two processes with one id.
 @Suite(.timeLimit(.minutes(2)), .serialized) struct TwinTests {
@@ -86,7 +87,7 @@ import Testing
             let metrics = TestMetrics()
             let configuration = testConfiguration(seeds: [try #require(peers[0].address)]) { $0.metricsFactory = metrics }
             let copy = try CachePeer(configuration: configuration, me: me, draw: { me })
-            copy.core.counters.add(.clockSkew)
+            copy.cluster.counters.add(.clockSkew)
             try await expectError(.duplicateIdentity) { try await copy.run() }
             #expect(peers[0].id == me.description)
             // Metrics hear of everything once, not under each of its ids.

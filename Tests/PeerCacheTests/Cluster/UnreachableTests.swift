@@ -6,6 +6,9 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheQuorum
+@testable import PeerCacheRPC
+@testable import PeerCacheEngine
 
 /// Reads of values that only silent peers have.
 @Suite(.timeLimit(.minutes(3))) struct UnreachableTests {
@@ -23,13 +26,16 @@ import Testing
             let sessions = cache("sessions", throwing: true), pages = cache("pages", throwing: false)
             let holdsNothing: ScriptedPeer.Answer = { request, connection in
                 guard request.kind == .claim else { return false }
-                Reply(id: request.id, connection: connection).send(ByteBuffer(bytes: PageWriter.claimAnswer(ClaimAnswer(), floors: [])))
+                Reply(id: request.id, connection: connection).send(
+                    .body(ByteBuffer(bytes: PageWriter.claimAnswer(ClaimAnswer(), floors: []))))
                 return true
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: holdsNothing) { _, _ in
-                try await eventually("both are placed") { peer.core.table.routing.placement.members.count == 2 && peer.readiness.isReady }
+                try await eventually("both are placed") {
+                    peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
+                }
                 func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
-                    try #require((0..<1_000).first { peer.core.table.routing.isOwned(cache.core.hash($0.keyBytes)) == isOwn })
+                    try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) == isOwn })
                 }
                 let session = try key(of: sessions, isOwn: false), page = try key(of: pages, isOwn: false)
                 #expect(await outcome { try await sessions.get(session) } == "peerUnreachable")
@@ -44,7 +50,7 @@ import Testing
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
             let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
-                try await eventually("it owns all keys") { peer.core.table.routing.owner(0) == owner.id }
+                try await eventually("it owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
             }
         }
@@ -54,9 +60,9 @@ import Testing
     @Test func aPeerThatSearchesDoesNotKnowWhatIsMissing() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
         let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
-        peer.core.life.enter(.searching(peer.transport, waitingEnds: nil))
-        let alone = try Placement.build(members: [PlacementMember(id: peer.core.me)], digest: 1, ranks: 1)
-        peer.core.table.publish(Routing(placement: alone, me: peer.core.me, view: nil))
+        peer.cluster.life.enter(.searching(peer.transport, waitingEnds: nil))
+        let alone = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
+        peer.cluster.table.publish(Routing(placement: alone, me: peer.cluster.me, view: nil))
         #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
         #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
     }
@@ -66,7 +72,7 @@ import Testing
         try await withTestCluster(2) { cluster in
             let options = CacheOptions(throwsIfUnreachable: true)
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
-            try await eventually("it is known") { cluster.peers[0].core.cache(named: "sessions") != nil }
+            try await eventually("it is known") { cluster.peers[0].engine.caches["sessions"] != nil }
             #expect(ByteCache(cluster.peers[0], "sessions", options: options).core.throwsIfUnreachable)
         }
     }
@@ -75,10 +81,13 @@ import Testing
     @Test func claimsWhoseAskersHaveGivenUpAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()
-            let core = cluster.peers[0].core, asker = cluster.peers[1].core.me
-            #expect(core.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: core.table.routing.digest, until: 0, core) == nil)
+            let peer = cluster.peers[0], asker = cluster.peers[1].cluster.me
             #expect(
-                core.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: core.table.routing.digest, until: .max, core) != nil)
+                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: peer.cluster.table.routing.digest, until: 0)
+                    == nil)
+            #expect(
+                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: peer.cluster.table.routing.digest, until: .max)
+                    != nil)
         }
     }
 
@@ -87,10 +96,10 @@ import Testing
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
         } _: { cluster in
-            let core = cluster.peers[0].core, seal = Seal(placement: core.table.routing.digest, slots: SlotSet(), isQuery: true)
+            let peer = cluster.peers[0], seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
             func answer(until deadline: Int64) async -> SealAnswer? {
                 await withCheckedContinuation { continuation in
-                    core.voters.answer(seal, scheme, until: deadline, core) { continuation.resume(returning: $0) }
+                    peer.voters.answer(seal, scheme, until: deadline) { continuation.resume(returning: $0) }
                 }
             }
             #expect(await answer(until: 0) == nil)

@@ -7,6 +7,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Changes at a key's owner: no other write comes between, and none counts twice.
 @Suite(.timeLimit(.minutes(2))) struct UpdateTests {
@@ -16,7 +17,7 @@ import Testing
 
     /// A key that the first peer owns.
     private func owned(by peer: CachePeer, _ cache: UntypedCache) throws -> Int {
-        try #require((0..<200).first { peer.core.table.routing.isOwned(cache.hash($0.keyBytes)) })
+        try #require((0..<200).first { peer.cluster.table.routing.isOwned(cache.hash($0.keyBytes)) })
     }
 
     @Test(arguments: [1, 2]) func countsOfAllPeersAddUp(ackedBy: Int) async throws {

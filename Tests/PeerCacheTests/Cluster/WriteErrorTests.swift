@@ -1,5 +1,6 @@
 import NIOCore
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
@@ -18,7 +19,7 @@ import Testing
     }
 
     /// Lets a peer believe that another one, which nobody is connected to, owns everything.
-    private func giveEverythingToAGhost(_ core: LocalPeer) throws {
+    private func giveEverythingToAGhost(_ core: Cluster) throws {
         let ghost = PlacementMember(id: PeerID(high: 1, low: 1))
         let placement = try Placement.build(members: [ghost], digest: 0x6057, ranks: 1)
         core.table.publish(Routing(placement: placement, me: core.me, view: core.table.routing.view))
@@ -27,7 +28,7 @@ import Testing
     /// A peer that holds nothing, and the owner of everything, which answers by the script.
     private func withOwner(
         requestTimeout: Duration, script: @escaping ScriptedPeer.Script = { _ in nil },
-        _ body: (LocalPeer, Cache<Int, String>, ScriptedPeer, PeerConnection) async throws -> Void
+        _ body: (Cluster, Cache<Int, String>, ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let configuration = testConfiguration { configuration in
             configuration.identity.weight = 0
@@ -35,7 +36,7 @@ import Testing
         }
         try await runAlone(configuration) { peer in
             try await ScriptedPeer.join(peer, weight: 1, script: script) { owner, connection in
-                try await body(peer.core, cache(peer), owner, connection)
+                try await body(peer.cluster, cache(peer), owner, connection)
             }
         }
     }
@@ -43,12 +44,12 @@ import Testing
     @Test func withoutAConnectionNothingWasSent() async throws {
         // Not run, so that no member list comes in between.
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(30) })
-        peer.core.life.enter(.running(peer.transport))
+        peer.cluster.life.enter(.running(peer.transport))
         let cache = cache(peer)
-        try giveEverythingToAGhost(peer.core)
+        try giveEverythingToAGhost(peer.cluster)
         try await expectBoth(.peerUnreachable, cache)
         // Nor when nobody owns the key.
-        peer.core.table.publish(Routing(placement: .empty, me: peer.core.me, view: nil))
+        peer.cluster.table.publish(Routing(placement: .empty, me: peer.cluster.me, view: nil))
         try await expectBoth(.peerUnreachable, cache)
     }
 
@@ -171,7 +172,7 @@ import Testing
     @Test func tooFewCopiesInTimeAreIndeterminate() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(100) }) { peers in
             try await ScriptedPeer.join(peers[0], weight: 1) { holder, _ in
-                let core = peers[0].core
+                let core = peers[0].cluster
                 let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
                 let owned = (0..<100).filter { core.table.routing.owner(cache.core.hash($0.keyBytes)) == core.me }
                 let key = try #require(owned.first)

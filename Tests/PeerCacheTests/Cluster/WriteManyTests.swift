@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheTesting
 import Testing
 
@@ -10,10 +11,10 @@ import Testing
             let options = CacheOptions(ttl: .seconds(600), copies: copies)
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             try await cluster.settle()
-            let requests = cluster.peers[0].core.counters.value(.peerRequests)
+            let requests = cluster.peers[0].cluster.counters.value(.peerRequests)
             try await caches[0].setMany(Dictionary(uniqueKeysWithValues: Self.keys.map { ($0, "v\($0)") }))
             // Own keys wait for a copy; the others need a few requests to each owner.
-            if copies == 1 { #expect(cluster.peers[0].core.counters.value(.peerRequests) - requests < 20) }
+            if copies == 1 { #expect(cluster.peers[0].cluster.counters.value(.peerRequests) - requests < 20) }
             for cache in caches {
                 let found = try await cache.getMany(Self.keys)
                 #expect(found.count == Self.keys.count && found.allSatisfy { $0.value == "v\($0.key)" })
@@ -35,14 +36,14 @@ import Testing
         try await withTestCluster(2, configure: { ($0.memory, $0.limits.valueBytesMax) = (.megabytes(32), 100_000) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
             try await cluster.settle()
-            let value = [UInt8](repeating: 1, count: 10_000), errors = cluster.peers[0].core.counters.value(.peerErrors)
+            let value = [UInt8](repeating: 1, count: 10_000), errors = cluster.peers[0].cluster.counters.value(.peerErrors)
             // The values wait in the connection meanwhile.
             try await cluster.pause(cluster.peers[1])
             async let written: Void = caches[0].setMany(Dictionary(uniqueKeysWithValues: (0..<1_600).map { ($0, value) }))
-            try await eventually("a call to it fails") { cluster.peers[0].core.counters.value(.peerErrors) > errors }
+            try await eventually("a call to it fails") { cluster.peers[0].cluster.counters.value(.peerErrors) > errors }
             try await cluster.resume(cluster.peers[1])
             try await written
-            #expect(cluster.peers.map { $0.core.counters.value(.copiesDropped) } == [0, 0])
+            #expect(cluster.peers.map { $0.cluster.counters.value(.copiesDropped) } == [0, 0])
             #expect(try await caches[1].getMany(0..<1_600).count == 1_600)
         }
     }

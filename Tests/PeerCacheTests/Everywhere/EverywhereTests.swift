@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(3))) struct EverywhereTests {
     struct Settings: Codable, Sendable, Equatable {
@@ -106,7 +107,7 @@ import Testing
         try await eventually("reload has loaded the value", seconds: 10) { value.value == hungLoad + 1 }
         try await reload.value
         try await earlier?.value
-        try await eventually("the hung load is cancelled") { peer.core.loaders.count == 0 }
+        try await eventually("the hung load is cancelled") { peer.engine.loaders.count == 0 }
     }
 
     /// Registering a value on a running peer starts its first load, whose task then races this one. If the stamp were minted before the
@@ -117,7 +118,7 @@ import Testing
         try await eventually("a load has a stamp from after its registration", seconds: 5) {
             round += 1
             let value = peer.everywhere("value \(round)", initially: 0, refreshEvery: .seconds(60)) { 1 }
-            let registered = peer.core.clock.mint(above: 0)
+            let registered = peer.cluster.clock.mint(above: 0)
             try await value.waitUntilLoaded()
             return value.core.stamp.clock > registered
         }
@@ -133,7 +134,7 @@ import Testing
             try await eventually("the peer listens") { peer.address != nil }
             try await settings.waitUntilLoaded()
             #expect(settings.value.version == 1)
-            #expect(!peer.core.life.isRunning, "the peer is still searching for its cluster")
+            #expect(!peer.cluster.life.isRunning, "the peer is still searching for its cluster")
         }
     }
 
@@ -185,7 +186,7 @@ import Testing
     @Test func badRequestsChangeNothing() async throws {
         let source = Source()
         try await withTestCluster(2, prepare: { source.settings($0) }) { cluster in
-            let core = cluster.peers[0].core, other = cluster.peers[1].core, before = other.everywhere.withLock { $0.all.count }
+            let peer = cluster.peers[0], other = cluster.peers[1], before = other.everywhereValues.all.count
             var random = SeededRandom(seed: 5)
             for round in 0..<300 {
                 let name =
@@ -194,18 +195,11 @@ import Testing
                     : (0..<Int.random(in: 0...128, using: &random)).map { _ in UInt8.random(in: 0...255, using: &random) }
                 let stamp = Stamp(clock: random.next() >> UInt64.random(in: 0...63, using: &random), origin: 7),
                     type = UInt32.random(in: 0...(.max), using: &random)
-                let known = round % 4 == 0 ? core.everywhere.withLock { $0.all[0].type } : type
-                let answer = await core.call(other.me, patience: core.requestPatience) { id, milliseconds, frames in
-                    name.withUnsafeBytes { name in
-                        var request = WireRequest(kind: .everywhere, cache: name)
-                        (request.id, request.deadlineMilliseconds, request.type) = (id, milliseconds, known)
-                        (request.stamp, request.placement) = (stamp, stamp.clock)
-                        frames.append(request)
-                    }
-                }
-                _ = try answer.get()
+                let known = round % 4 == 0 ? peer.everywhereValues.all[0].type : type
+                let message = Message(.compareEverywhere(stamp, placement: stamp.clock), cache: name, fingerprint: known)
+                try #require(await peer.cluster.call(other.cluster.me, message, patience: peer.cluster.requestPatience).status != nil)
             }
-            #expect(other.everywhere.withLock { $0.all.count } == before)
+            #expect(other.everywhereValues.all.count == before)
             #expect(source.settings(cluster.peers[1]).value.version == 1)
             source.version.store(2, ordering: .relaxed)
             try await source.settings(cluster.peers[0]).reload()

@@ -2,6 +2,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Reads that ask the owner of a key, and load nothing.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct GetIfPresentTests {
@@ -59,8 +60,8 @@ import Testing
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
             try await cluster.settle()
             try await caches[0].set(1, 1)
-            let key = caches[0].core.key(1.keyBytes), id = caches[0].core.peer.table.routing.owner(key.hash)
-            let queue = try #require(caches.first { $0.core.peer.me == id }).core.updateQueue
+            let key = caches[0].core.key(1.keyBytes), id = caches[0].core.cluster.table.routing.owner(key.hash)
+            let queue = try #require(caches.first { $0.core.cluster.me == id }).core.updateQueue
             let first = await queue.take(key.bytes, isWanted: true)
             for cache in caches { #expect(try await cache.getIfPresent(1) == 1) }
             queue.end(key.bytes, first)

@@ -3,6 +3,7 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Loaders of calls: they run where the call is made, one for each key in the whole cluster.
 @Suite(.serialized) struct GetOrLoadTests {
@@ -69,7 +70,7 @@ import Testing
     /// its slot may have moved to another peer.
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
-            let cache = try #require(fixture.caches.first { $0.core.peer.isServing($0.core.hash(1.keyBytes)) == isOwner })
+            let cache = try #require(fixture.caches.first { $0.core.replicator.isServing($0.core.hash(1.keyBytes)) == isOwner })
             let core = cache.core, key = core.key(1.keyBytes)
             guard case .lease(let lease) = await core.joinLoad(key, offers: true) else { throw Failure() }
             async let read = core.joinLoad(key, offers: false)
@@ -212,7 +213,7 @@ import Testing
             var holder: Task<String?, any Error>?, others: [Task<String?, any Error>] = []
             try await gracefully(next) {
                 try await eventually("it has joined") { next.readiness.isReady && peers.allSatisfy { $0.snapshot().memberCount == 3 } }
-                let key = try #require((0..<1_000).first { peers[0].core.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
+                let key = try #require((0..<1_000).first { peers[0].cluster.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
                 holder = Task { try await leaving.getOrLoad(key) { "\(try await gate.pass())" } }
                 try await eventually("it loads") { gate.calls == 1 }
                 others = caches.map { cache in Task { try await cache.getOrLoad(key) { "next" } } }

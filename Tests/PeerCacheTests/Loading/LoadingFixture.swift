@@ -5,6 +5,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A data source whose answer a test chooses.
 final class TestSource: Sendable {
@@ -75,7 +76,7 @@ struct LoadingFixture: Sendable {
 
     /// Every holder has the value since so many seconds.
     func hold(_ value: String, _ key: Int = 1, since seconds: UInt64) {
-        let clock = (peers[0].core.clock.reading() >> 16 - seconds * 1000) << 16
+        let clock = (peers[0].cluster.clock.reading() >> 16 - seconds * 1000) << 16
         for cache in caches {
             let key = cache.core.key(key.keyBytes), ttl = cache.core.options.ttl
             _ = key.withView { key in

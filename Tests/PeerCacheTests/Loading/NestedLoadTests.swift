@@ -6,6 +6,7 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Tests cache reads inside loaders, and the task-local values that loaders see.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct NestedLoadTests {
@@ -20,7 +21,7 @@ import Testing
         try await products.expect(1, "old")
         _ = products.core.key(1.keyBytes).withView { key in
             ByteBuffer(string: "new").withUnsafeReadableBytes {
-                products.core.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.core.mint(above: .zero))
+                products.core.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.mint(above: .zero))
             }
         }
         try #require(products.peek(1) == "old")
@@ -234,6 +235,6 @@ import Testing
         }
         try await expectError(.loadTimedOut) { _ = try await cache.get(1) }
         #expect(calls.withLock { $0 } < 100)
-        try await eventually("all loads have ended") { peer.core.batches.count == 0 }
+        try await eventually("all loads have ended") { peer.engine.batches.count == 0 }
     }
 }

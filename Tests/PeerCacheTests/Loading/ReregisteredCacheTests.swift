@@ -2,6 +2,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(1))) struct ReregisteredCacheTests {
     /// A cache of plain bytes gets its types while a caller loads one of its keys. Whoever waits for that load is still told when it takes too long.
@@ -10,7 +11,7 @@ import Testing
             let peer = cluster.peers[0]
             var options = CacheOptions()
             options.loadTimeout = .milliseconds(300)
-            let former = peer.core.register("c", options: options, types: .untyped, loader: nil), key = former.key([1])
+            let former = peer.register("c", options: options, types: .untyped, loader: nil), key = former.key([1])
             guard case .lease = await former.joinLoad(key, offers: true) else {
                 Issue.record("the first caller is to load the key")
                 return

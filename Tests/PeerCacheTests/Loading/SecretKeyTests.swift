@@ -2,6 +2,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// `keysAreSecret` applies if any registration of a cache sets it.
 @Suite struct SecretKeyTests {
@@ -29,7 +30,7 @@ import Testing
 
     @Test func aTypedRegistrationKeepsTheSettingOfAnUntypedOne() throws {
         let peer = try CachePeer.alone()
-        _ = peer.core.register("sessions", options: .init(keysAreSecret: true, throwsIfUnreachable: true), types: .untyped, loader: nil)
+        _ = peer.register("sessions", options: .init(keysAreSecret: true, throwsIfUnreachable: true), types: .untyped, loader: nil)
         let cache = peer.cache("sessions", key: String.self, value: String.self)
         #expect(cache.core.keysAreSecret && cache.core.throwsIfUnreachable)
     }

@@ -2,6 +2,7 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// What a read returns while the loader delivers, is slow, fails, or is not there: the table of `Loading.md`.
 @Suite(.serialized) struct StaleTests {

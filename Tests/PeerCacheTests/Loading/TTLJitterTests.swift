@@ -4,6 +4,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Values that were stored together end one after another, each with all of its copies.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct TTLJitterTests {

@@ -7,6 +7,7 @@ import Testing
 import WireSamples
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 @Suite(.timeLimit(.minutes(2))) struct MetricTests {
     @Test func everyCounterHasOneMetricAndEveryMetricAName() {
@@ -42,7 +43,7 @@ import WireSamples
             for id in 0..<50 { _ = try await cache.get(id) }
             try await cache.set(1, "x")
             try await peers[0].everywhere("rates", initially: 0, refreshEvery: .seconds(60)) { 1 }.reload()
-            let page = String(buffer: MetricsPage.text(MetricSource(peers[0].core, peers[0].transport)))
+            let page = String(buffer: MetricsPage.text(peers[0].figures))
             let samples = try Samples(page)
             #expect(samples.names == Set(Metric.all.map(\.fullName)))
             #expect(page.contains(#"cache="a \"b\"\\c\nd""#))
@@ -96,9 +97,9 @@ import WireSamples
         _ = peer.cache("c", key: Int.self, value: String.self)
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for _ in 0..<300 { _ = peer.cache("c", key: Int.self, value: Int.self) } }
-            group.addTask { for _ in 0..<300 { peer.core.metrics.reporter?.report(MetricSource(peer.core, peer.transport)) } }
+            group.addTask { for _ in 0..<300 { peer.metrics.reporter?.report(peer.figures) } }
         }
-        #expect(peer.core.caches.count == 1)
+        #expect(peer.engine.caches.all.count == 1)
     }
 
     @Test func aNameThatIsRegisteredAgainIsNotCountedAgain() async throws {
@@ -136,7 +137,7 @@ import WireSamples
             let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self)
             for key in 0..<100 { try await sessions.set(key, [1]) }
             for key in 0..<1_000 { try await pages.set(key, [UInt8](repeating: 1, count: 10_000)) }
-            func evictions(_ cache: UntypedCache) -> Int { peers[0].core.store.evictions(of: cache.index) }
+            func evictions(_ cache: UntypedCache) -> Int { peers[0].engine.store.evictions(of: cache.index) }
             #expect(evictions(pages.core) > 500)
             #expect(UInt64(evictions(pages.core) + evictions(sessions.core)) == peers[0].snapshot().evictions)
         }
@@ -158,7 +159,7 @@ import WireSamples
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
             for key in 0..<8 { try await fast.set(key, key) }
             for _ in 0..<500 { _ = try await fast.getMany(0..<8) }
-            let sampled = peer.core.metrics.hotKeys.top(20).filter { $0.key.cache == fast.core.index }.reduce(0) { $0 + $1.reads }
+            let sampled = peer.engine.hotKeys.top(20).filter { $0.key.cache == fast.core.index }.reduce(0) { $0 + $1.reads }
             #expect((1000...8000).contains(sampled), "of 4000 reads \(sampled)")
         }
     }

@@ -1,5 +1,6 @@
 import NIOCore
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
@@ -79,12 +80,13 @@ private final class Number: Sendable {
                 let value = Content.value(ByteBuffer(repeating: letter, count: bytes), ttl: nil, isFill: false)
                 return if case .copy = core.owner.store(KeyOwner.Write(content: value), to: key).step { true } else { false }
             }
-            let reader = try #require(PeerID(peers[1].id).flatMap { peers[0].core.directory.connection(to: $0) })
+            let reader = try #require(PeerID(peers[1].id).flatMap { peers[0].cluster.directory.connection(to: $0) })
             try #require(write(1))
-            core.withRequest(.get, about: key.bytes) { request in
-                request.id = .max  // nobody waits for it
-                let asked = CacheRequest(wire: request, cache: core, hash: key.hash, connection: reader)
-                let isAnswered = RequestServer(peer: peers[0].core).answerHeld(asked, keepsNear: true) { write(2) }
+            key.withView { key in
+                var wire = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                (wire.id, wire.key) = (.max, key.bytes)  // Nobody waits for this id.
+                let request = CacheRequest(IncomingMessage(wire, on: reader), cache: core, callers: peers[0].engine.callers)
+                let isAnswered = request.answerHeld(keepsNear: true) { write(2) }
                 #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
             }
         }

@@ -3,6 +3,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Values that are objects of a class: what one reader does to its object is not seen by the others.
 @Suite struct ObjectTests {

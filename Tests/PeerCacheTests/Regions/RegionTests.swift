@@ -5,6 +5,8 @@ import Testing
 import WireSamples
 
 @testable import PeerCache
+@testable import PeerCacheRegions
+@testable import PeerCacheEngine
 
 /// Two regions of two peers each, in this process.
 @Suite(.timeLimit(.minutes(3)), .serialized) struct RegionTests {
@@ -38,7 +40,7 @@ import WireSamples
         let options: CacheOptions
 
         func cache(_ peer: CachePeer) -> Cache<Int, String> {
-            let region = peer.core.configuration.identity.region, rows = rows
+            let region = peer.configuration.identity.region, rows = rows
             return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0, in: region) }
         }
 
@@ -47,7 +49,7 @@ import WireSamples
         /// Cuts the ways of one region's peers to the other one; nil: joins them.
         func cut(_ peers: [CachePeer], from others: TestCluster?) async throws {
             for peer in peers {
-                peer.core.regions?.links.forEach { $0.observer?.cutOff(from: others?.peers.compactMap(\.address) ?? []) }
+                peer.regions?.links.forEach { ($0.observer as? CachePeer)?.cutOff(from: others?.peers.compactMap(\.address) ?? []) }
             }
             if others == nil { return }
             try await eventually("the way is cut") { peers.allSatisfy { $0.snapshot().regions?.first?.isReached == false } }
@@ -198,7 +200,7 @@ import WireSamples
                 try await eventually("owners know what was written") {
                     cluster.clock.advance(by: .seconds(1))
                     return regions.caches(cluster).map(\.core).allSatisfy { cache in
-                        (0...30).allSatisfy { cache.peer.regions?.mayTell(of: cache, cache.key($0.keyBytes)) == false }
+                        (0...30).allSatisfy { (cache.observers.last as? PeerCacheRegions.Regions)?.mayTell(of: cache, cache.key($0.keyBytes)) == false }
                     }
                 }
             }

@@ -4,13 +4,15 @@ import PeerCacheStore
 import PeerCacheTesting
 
 @testable import PeerCache
+@testable import PeerCacheRegions
+@testable import PeerCacheEngine
 
 /// Peers of one region tell another one what they write, on virtual time: the wire breaks, peers join, leave and crash, and the other region's database
 /// is late. The notes are the product's; who sends what when is written here again, as short as possible. Milliseconds.
 struct SimulatedRegion {
     private struct Peer {
         let id: UInt64
-        var ledger = ChangeLedger(bytesMax: 3_000)
+        var ledger = Outbox(bytesMax: 3_000)
         var debt = BucketDebt()
         var recent = RecentCopies()
         var telling: Telling?
@@ -18,7 +20,7 @@ struct SimulatedRegion {
         var isEven: Bool { ledger.isEmpty && debt.all.isEmpty && telling == nil }
     }
     private struct Telling {
-        var batch: ChangeLedger.Batch?
+        var batch: Outbox.Batch?
         var buckets: BucketSet?
         /// When it arrives, when the answer does, and when it is given up.
         var arrivesAt: Int64, answeredAt: Int64, endsAt: Int64
@@ -243,7 +245,7 @@ struct SimulatedRegion {
         loads.append(Load(key: key, version: row.version, began: now, ends: now + .random(in: 0...300, using: &random)))
     }
 
-    /// As ``KeyOwner/fill(_:to:_:tellsTier:)`` and ``KeyOwner/limited(_:of:_:)``.
+    /// As ``KeyOwner/fill(_:to:_:writesBehind:)`` and ``KeyOwner/limited(_:of:_:)``.
     private mutating func store(_ load: Load) {
         guard removedAt[load.key] <= load.began else { return }
         let limit = removedAt[load.key] + lag

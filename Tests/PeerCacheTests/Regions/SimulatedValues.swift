@@ -4,9 +4,11 @@ import PeerCacheStore
 import PeerCacheTesting
 
 @testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheRegions
 
 /// Two regions whose values follow each other, on virtual time: keys are written everywhere, also at once, messages are late or lost, and keys
-/// change owners. Whether a value may follow is the product's code (`RegionAnswer`, `ChangeLedger`, `RecentCopies`). Milliseconds.
+/// change owners. Whether a value may follow is the product's code (`RegionAnswer`, `Outbox`, `RecentCopies`). Milliseconds.
 struct SimulatedValues {
     private struct Copy {
         /// Nil: nothing is held, and this is the stamp of that.
@@ -19,7 +21,7 @@ struct SimulatedValues {
         /// Of each key, one of two peers.
         var owners = [Int](repeating: 0, count: SimulatedValues.keys)
         /// By peer, then by the region that is told.
-        var ledgers: [[ChangeLedger]]
+        var ledgers: [[Outbox]]
         var recent = [RecentCopies(), RecentCopies()]
     }
     private enum Request {
@@ -28,7 +30,7 @@ struct SimulatedValues {
     /// From whom to whom, about what.
     private struct Way {
         let region: Int, peer: Int, other: Int
-        let change: ChangeLedger.Change
+        let change: Outbox.Change
         var key: Int { Int(change.key.bytes[0]) }
     }
     private enum Event {
@@ -57,7 +59,7 @@ struct SimulatedValues {
             let clock = UInt64.random(in: 1...1_000_000, using: &random)
             return Region(
                 clock: clock, copies: Array(repeating: Copy(version: nil, stamp: clock), count: Self.keys),
-                ledgers: (0..<2).map { _ in (0..<2).map { _ in ChangeLedger(bytesMax: 10_000) } })
+                ledgers: (0..<2).map { _ in (0..<2).map { _ in Outbox(bytesMax: 10_000) } })
         }
         losses = Bool.random(using: &random) ? 0 : 0.1
         slowest = Bool.random(using: &random) ? 90 : 3_000
@@ -179,7 +181,7 @@ struct SimulatedValues {
         }
     }
 
-    /// As ``RequestServer/outdate(_:)``.
+    /// As ``RegionServer``.
     private mutating func arrive(_ way: Way, _ request: Request) -> RegionAnswer {
         let copy = regions[way.other].copies[way.key], wasWritten = mayTell(way)
         var content: Int?
@@ -207,7 +209,7 @@ struct SimulatedValues {
         _ way: Way, _ request: Request, _ answer: RegionAnswer, after before: RegionAnswer, _ asks: Int
     ) {
         if case .drop = request {
-            let batch = ChangeLedger.Batch(changes: [way.change])
+            let batch = Outbox.Batch(changes: [way.change])
             if answer == .none { return regions[way.region].ledgers[way.peer][way.other].putBack(batch) }
             _ = regions[way.region].ledgers[way.peer][way.other].told(batch)
         }

@@ -3,6 +3,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// `CachePeer.alone()`, as users' unit tests use it.
 @Suite(.timeLimit(.minutes(1))) struct AlonePeerTests {
@@ -92,7 +93,7 @@ import Testing
         let cache = peer.cache("c", key: Int.self, value: String.self)
         try await cache.set(1, "before")
         try await gracefully(peer) {
-            try await eventually("it runs") { if case .alone(isRun: true) = peer.core.life.now { true } else { false } }
+            try await eventually("it runs") { if case .alone(isRun: true) = peer.cluster.life.now { true } else { false } }
             try await expectError(.alreadyRunning) { try await peer.run() }
             try await cache.expect(1, "before")
         }
@@ -116,7 +117,7 @@ import Testing
 
     /// A test that makes a cache in one line keeps no peer. Loads still end, and everything goes with the cache.
     @Test func cachesOutliveTheirPeer() async throws {
-        weak var core: LocalPeer?
+        weak var store: ByteStore?
         do {
             let cache = try CachePeer.alone(clock: clock).cache(
                 "c", key: Int.self, value: Int.self, options: .init(loadTimeout: .milliseconds(20))
@@ -124,10 +125,10 @@ import Testing
                 if key == 0 { try await Task.sleep(for: .seconds(3600)) }
                 return key
             }
-            core = cache.core.peer
+            store = cache.core.store
             try await cache.expect(1, 1)
             try await expectError(.loadTimedOut) { _ = try await cache.get(0) }
         }
-        try await eventually("the peer is freed") { core == nil }
+        try await eventually("the peer is freed") { store == nil }
     }
 }

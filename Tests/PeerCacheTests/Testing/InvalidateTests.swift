@@ -1,4 +1,5 @@
 @testable import PeerCache
+@testable import PeerCacheEngine
 import PeerCacheStore
 import PeerCacheTesting
 import Synchronization
@@ -30,7 +31,7 @@ import Testing
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(Self.keys)
-            #expect(cluster.peers[0].core.pendingRemovals.waiting > 0, "all owners have answered: nothing was tested")
+            #expect(cluster.peers[0].engine.pendingRemovals.waiting > 0, "all owners have answered: nothing was tested")
             for key in Self.keys {
                 let value = try await caches[0].get(key)
                 #expect(value == "new", "key \(key)")
@@ -38,7 +39,7 @@ import Testing
             }
             #expect(Set(try await caches[0].getMany(Self.keys).values) == ["new"])
             try await cluster.resume(cluster.peers[2])
-            try await eventually("all owners know") { cluster.peers[0].core.pendingRemovals.isIdle }
+            try await eventually("all owners know") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
                 for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
             }
@@ -54,9 +55,9 @@ import Testing
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(tagged: "all")
-            #expect(cluster.peers[0].core.pendingRemovals.waiting == 1)
+            #expect(cluster.peers[0].engine.pendingRemovals.waiting == 1)
             try await cluster.resume(cluster.peers[2])
-            try await eventually("all members know") { cluster.peers[0].core.pendingRemovals.isIdle }
+            try await eventually("all members know") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
                 for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
             }
@@ -68,10 +69,11 @@ import Testing
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core
             try await cache.set(1, "old")
-            let invalidations = PendingRemovals(bytesMax: 10_000, cluster.peers[0].core.counters)
+            let invalidations = PendingRemovals(
+                cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
             for key in 0..<1_000 { invalidations.remember(.key(HeldKey(core.key(key.keyBytes), of: core))) }
             #expect(invalidations.waiting < 100 && invalidations.covers(core.key(1.keyBytes), of: core))
-            #expect(await invalidations.drain(cluster.peers[0].core, within: .seconds(20)))
+            #expect(await invalidations.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }
     }
@@ -86,7 +88,7 @@ import Testing
             try await cluster.settle()
             for key in 0..<20 { try await caches[0].set(key, [1]) }
             await caches[0].invalidate(Array(0..<20))
-            #expect(cluster.peers[0].core.pendingRemovals.isIdle)
+            #expect(cluster.peers[0].engine.pendingRemovals.isIdle)
             for cache in caches {
                 let found = try await cache.getMany(0..<20)
                 #expect(found.isEmpty)
@@ -98,7 +100,8 @@ import Testing
     @Test func laterOnesAreNotForgotten() async throws {
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core, key = core.key(1.keyBytes)
-            let invalidations = PendingRemovals(bytesMax: 10_000, core.peer.counters)
+            let invalidations = PendingRemovals(
+                cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
             invalidations.remember(.key(HeldKey(key, of: core)))
             let mark = invalidations.mark
             invalidations.remember(.key(HeldKey(key, of: core)))

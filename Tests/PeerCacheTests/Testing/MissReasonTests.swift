@@ -4,6 +4,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// Whether misses are counted by their reason, and `explain` tells it. How many are named rightly is tested in `KeyPastTests`.
 @Suite(.timeLimit(.minutes(2))) struct MissReasonTests {
@@ -12,9 +13,9 @@ import Testing
     private func expect(
         _ reason: MissReason, of cache: Cache<Int, String>, keys: Range<Int>, sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        let before = cache.core.counters.value(reason.counter), misses = cache.core.counters.misses
+        let before = cache.core.counters.value(reason.wire.counter), misses = cache.core.counters.misses
         for key in keys { _ = try await cache.get(key) }
-        let counted = cache.core.counters.value(reason.counter) - before
+        let counted = cache.core.counters.value(reason.wire.counter) - before
         #expect(counted == cache.core.counters.misses - misses && counted > 0, "\(reason)", sourceLocation: sourceLocation)
     }
 

@@ -3,6 +3,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// After `invalidate` has returned, the calling process does not read the old value.
 @Suite(.timeLimit(.minutes(3)), .serialized) struct ReadAfterInvalidateTests {
@@ -37,7 +38,7 @@ import Testing
                 ("update", { try await readEach { key in try await cache.update(key) { $0 } } }),
             ]
             for (name, read) in reads {
-                try await eventually("nothing is pending") { cluster.peers[0].core.pendingRemovals.isIdle }
+                try await eventually("nothing is pending") { cluster.peers[0].engine.pendingRemovals.isIdle }
                 for key in Self.keys { try await cache.set(key, "stale", tags: ["all"]) }
                 await Task {
                     withUnsafeCurrentTask { $0?.cancel() }
@@ -59,7 +60,7 @@ import Testing
         try await withTestCluster(2, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let cache = caches(cluster, source)[0]
             try await cluster.settle()
-            let key = try #require(Self.keys.first { !cache.core.peer.table.routing.isOwned(cache.core.hash($0.keyBytes)) })
+            let key = try #require(Self.keys.first { !cache.core.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) })
             // This is the load of a read whose owner does not answer.
             async let early = cache.core.loadHere(cache.core.key(key.keyBytes))
             try await eventually("the local load runs") { source.loads == 1 }
@@ -95,11 +96,13 @@ import Testing
             try await cluster.settle()
             try await cluster.pause(cluster.peers[2])
             _ = try await expectError(.indeterminate) { try await caches[0].removeAll(taggedAnyOf: ["a", "b"]) }
-            #expect(cluster.peers[1].core.store.tagLog.latestClock(in: caches[1].core.index) > 0)
+            #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].core.index) > 0)
             // No request is sent after the deadline.
-            let core = caches[0].core, before = cluster.peers[1].core.store.tagLog.version
-            _ = try await expectError(.indeterminate) { try await core.removeAll(tagged: [core.tagNames.hash("c")], until: 0) }
-            #expect(cluster.peers[1].core.store.tagLog.version == before)
+            let core = caches[0].core, before = cluster.peers[1].engine.store.tagLog.version
+            _ = try await expectError(.indeterminate) {
+                try await PeerCacheError.converting { try await core.removeAll(tagged: [core.tagNames.hash("c")], until: 0) }
+            }
+            #expect(cluster.peers[1].engine.store.tagLog.version == before)
             try await cluster.resume(cluster.peers[2])
         }
     }

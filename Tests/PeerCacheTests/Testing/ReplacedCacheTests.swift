@@ -2,6 +2,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A deploy gives a cache another name and type. Peer 0 runs the old program, and peer 1 runs the new one.
 @Suite(.timeLimit(.minutes(2))) struct ReplacedCacheTests {
@@ -18,7 +19,7 @@ import Testing
     private func waitUntilLinked(_ cluster: TestCluster) async throws {
         try await cluster.settle()
         try await eventually("both peers know both caches") {
-            cluster.peers.allSatisfy { $0.core.cacheLinks.nameReplaced(by: "prices-v2") != nil && $0.core.caches.count == 2 }
+            cluster.peers.allSatisfy { $0.engine.links.nameReplaced(by: "prices-v2") != nil && $0.engine.caches.all.count == 2 }
         }
     }
 
@@ -53,7 +54,7 @@ import Testing
             try await new.set(1, 1)
             await old.invalidate(1)
             #expect(try await new.get(1) == 1)
-            cluster.peers[0].core.cacheLinks.add("prices-v2", replaces: "prices")
+            cluster.peers[0].engine.links.add("prices-v2", replaces: "prices")
             try await eventually("the new cache is emptied") { try await new.get(1) == nil }
         }
     }

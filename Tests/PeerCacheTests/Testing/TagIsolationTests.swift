@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 
 /// A tag removal affects the values that have the tag, and nothing else.
 @Suite(.timeLimit(.minutes(3)), .serialized) struct TagIsolationTests {
@@ -57,7 +58,7 @@ import Testing
             try await pages[1].removeAll(taggedAnyOf: ["page 0:19"] + names("product", 100_000))
             #expect(Set(try await pages[0].getMany(0..<200).keys) == Set(1..<200))
             #expect(try await sessions[0].getMany(0..<200).count == 200)
-            for peer in cluster.peers { #expect(peer.core.store.tagLog.charge <= peer.core.store.memory.limit / 32 + 8192) }
+            for peer in cluster.peers { #expect(peer.engine.store.tagLog.charge <= peer.engine.store.memory.limit / 32 + 8192) }
         }
     }
 
@@ -124,7 +125,7 @@ import Testing
             try await cluster.heal()
             let returned = caches[2].core
             for key in 0..<20 { #expect(returned.held(returned.key(key.keyBytes)) == nil, "key \(key)") }
-            if laterRemovals == 0 { #expect(returned.peer.store.tagLog.latestClock(in: returned.index) > 0) }
+            if laterRemovals == 0 { #expect(returned.store.tagLog.latestClock(in: returned.index) > 0) }
             for cache in caches { #expect(Set(try await cache.getMany(Self.keys).keys) == Set(20..<30)) }
         }
     }

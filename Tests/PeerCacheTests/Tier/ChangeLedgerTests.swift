@@ -3,13 +3,15 @@ import PeerCacheStore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
 
-struct ChangeLedgerTests {
+struct OutboxTests {
     private func key(_ number: Int, cache: UInt16 = 0) -> HeldKey { HeldKey(cache: CacheIndex(cache), bytes: Array("\(number)".utf8)) }
     private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
 
     @Test func aKeyIsCoveredUntilItsLastChangeIsTold() {
-        var ledger = ChangeLedger(bytesMax: 10_000)
+        var ledger = Outbox(bytesMax: 10_000)
         ledger.note(key(1), hash: 1, stamp(1))
         let first = ledger.take()
         ledger.note(key(1), hash: 1, stamp(2))
@@ -25,7 +27,7 @@ struct ChangeLedgerTests {
 
     /// Until then the old value is held, and would be told in its place.
     @Test func writesAreToldWhenTheyHaveBeenStored() {
-        var ledger = ChangeLedger(bytesMax: 10_000)
+        var ledger = Outbox(bytesMax: 10_000)
         ledger.note(key(1), hash: 1, stamp(1), isBegun: true)
         ledger.note(key(1), hash: 1, stamp(2), isBegun: true)
         let none = ledger.take()
@@ -47,11 +49,11 @@ struct ChangeLedgerTests {
     }
 
     @Test func whatWasNotToldComesAgain() {
-        var ledger = ChangeLedger(bytesMax: 1_000_000)
+        var ledger = Outbox(bytesMax: 1_000_000)
         for number in 0..<300 { ledger.note(key(number), hash: 1, stamp(UInt64(number + 1))) }
         var told: Set<HeldKey> = [], isLost = true
         while case let batch = ledger.take(), !batch.isEmpty {
-            #expect(batch.changes.count <= ChangeLedger.batchMax)
+            #expect(batch.changes.count <= Outbox.batchMax)
             if isLost {
                 ledger.putBack(batch)
             } else {
@@ -65,7 +67,7 @@ struct ChangeLedgerTests {
     }
 
     @Test func tooManyKeysBecomeOneFloorForEachCache() {
-        var ledger = ChangeLedger(bytesMax: 10_000)
+        var ledger = Outbox(bytesMax: 10_000)
         var number = 0
         while ledger.note(key(number, cache: UInt16(number % 2)), hash: 1, stamp(UInt64(number + 1))) { number += 1 }
         #expect(10...100 ~= number)
@@ -78,7 +80,7 @@ struct ChangeLedgerTests {
     }
 
     @Test func clearingLeavesLaterChanges() {
-        var ledger = ChangeLedger(bytesMax: 10_000)
+        var ledger = Outbox(bytesMax: 10_000)
         ledger.note(key(1), hash: 1, stamp(1))
         ledger.note(key(2), hash: 1, stamp(5))
         ledger.clear(CacheIndex(0), upTo: stamp(3))
@@ -94,9 +96,9 @@ struct ChangeLedgerTests {
     }
 
     @Test func waitersAreCalledOnce() {
-        var ledger = ChangeLedger(bytesMax: 10_000)
+        var ledger = Outbox(bytesMax: 10_000)
         let calls = Lock(0)
-        let waiter: ChangeLedger.Waiter = { calls.withLock { $0 += 1 } }
+        let waiter: Outbox.Waiter = { calls.withLock { $0 += 1 } }
         var waits = [ledger.wait(for: key(1), waiter)]
         ledger.note(key(1), hash: 1, stamp(1))
         waits.append(ledger.wait(for: key(1), waiter))

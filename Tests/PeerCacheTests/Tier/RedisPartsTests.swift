@@ -4,6 +4,7 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheRedisClient
+@testable import PeerCacheTier
 
 struct RedisPartsTests {
     @Test func addressesAreRead() throws {

@@ -2,6 +2,8 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
 
 /// Tests with clusters that share a store and a data source.
 protocol TierFixture {
@@ -24,7 +26,7 @@ extension TierFixture {
             $0.memory = .megabytes(memory)
         } _: { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
-            try await eventually("the tier is connected") { peers.allSatisfy { $0.core.tier?.isUp == true } }
+            try await eventually("the tier is connected") { peers.allSatisfy { $0.tier?.isUp == true } }
             try await expectIdle(peers)
             try await body(peers, caches)
         }
@@ -34,8 +36,8 @@ extension TierFixture {
     func expectIdle(_ peers: [CachePeer]) async throws {
         try await eventually("the tier knows of all") {
             peers.allSatisfy { peer in
-                guard let tier = peer.core.tier else { return true }
-                let caches = peer.core.caches.filter { $0.tier != nil }
+                guard let tier = peer.tier else { return true }
+                let caches = peer.engine.caches.all.filter { $0.backingStore != nil }
                 return tier.state.withLock { state in
                     !state.isFounding && !state.isFilling && state.ledger.isEmpty && caches.allSatisfy { state.floors[$0.index] != nil }
                 }

@@ -4,6 +4,8 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
 
 /// What a store that fails, or that has older data than it had, cannot do to a cluster.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
@@ -20,7 +22,7 @@ import Testing
             store.become(mode)
             source[1] = "new"
             for cache in caches { try await cache.remove(1) }
-            #expect(peers.contains { $0.core.tier?.pendingCount != 0 })
+            #expect(peers.contains { $0.tier?.pendingCount != 0 })
             try await caches[1].expect(1, "new")
             try await caches[0].remove(1)
             store.become(.works)
@@ -45,7 +47,7 @@ import Testing
             try await eventually("the store is asked") { store.reads > reads }
             source[1] = "new"
             async let removal: Void = caches[0].remove(1)
-            try await eventually("it is removed here") { peers[0].core.tier?.pendingCount == 1 }
+            try await eventually("it is removed here") { peers[0].tier?.pendingCount == 1 }
             store.become(.works)
             try await removal
             let first = try await early
@@ -69,14 +71,14 @@ import Testing
             try await eventually("they notice") {
                 key += 1
                 try await caches[0].set(key, "x")
-                return !peers.contains { $0.core.tier?.isUp == true }
+                return !peers.contains { $0.tier?.isUp == true }
             }
             store.become(.works)
-            try await eventually("they connect again") { peers.allSatisfy { $0.core.tier?.isUp == true } }
+            try await eventually("they connect again") { peers.allSatisfy { $0.tier?.isUp == true } }
             try await expectIdle(peers)
             // They do not remember the removal for ever.
             for core in caches.map(\.core) {
-                _ = core.key(1.keyBytes).withView { core.peer.store.drop(core.id($0.hash), $0.bytes.bytes) }
+                _ = core.key(1.keyBytes).withView { core.store.drop(core.id($0.hash), $0.bytes.bytes) }
             }
             try await caches[0].expect(1, "new")
         }
@@ -126,7 +128,7 @@ import Testing
                 source[key] = "new"
                 try await cache.remove(key)
             }
-            #expect(third.core.tier?.pendingCount != 0)
+            #expect(third.tier?.pendingCount != 0)
             run.cancel()
             _ = await run.result
             try await eventually("it has gone") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
@@ -143,7 +145,7 @@ import Testing
             try await caches[0].remove(-1)
             // 1 MiB of notes, of 200 bytes each.
             for key in 0..<6000 { try await caches[0].set(key, "x") }
-            #expect(try #require(peers[0].core.tier).pendingCount < 6000)
+            #expect(try #require(peers[0].tier).pendingCount < 6000)
             store.become(.works)
             try await expectIdle(peers)
         }

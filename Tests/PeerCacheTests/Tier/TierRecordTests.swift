@@ -3,6 +3,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTier
 
 struct TierRecordTests {
     private static let records = [

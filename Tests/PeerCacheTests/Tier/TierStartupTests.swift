@@ -3,6 +3,8 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTier
+@testable import PeerCacheEngine
 
 /// A peer that is still opening its first connection to the tier must not mistake that for an outage.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct TierStartupTests: TierFixture {
@@ -97,9 +99,11 @@ import Testing
     @Test(arguments: PeerKind.allCases) func shortRequestTimeoutEndsTheWaitButNotTheAttempt(kind: PeerKind) async throws {
         store.become(.hangs)
         try await withNewPeer(kind, requestTimeout: .seconds(1)) { cache in
-            try await eventually("the peer has stopped waiting") { cache.core.peer.tier?.state.withLock(\.link.isUnavailable) == true }
+            try await eventually("the peer has stopped waiting") {
+                (cache.core.backingStore as? CacheTier)?.tier.state.withLock(\.link.isUnavailable) == true
+            }
             store.become(.works)
-            try await eventually("the tier is connected") { cache.core.peer.tier?.isUp == true }
+            try await eventually("the tier is connected") { (cache.core.backingStore as? CacheTier)?.tier.isUp == true }
             #expect(store.connects == 1)
         }
     }

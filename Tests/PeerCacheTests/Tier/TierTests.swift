@@ -4,6 +4,8 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
 
 /// Clusters with a store behind them.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct TierTests: TierFixture {
@@ -165,7 +167,7 @@ import Testing
         try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
             let reads = store.reads
             try await caches[0].expect(1, "loaded")
-            #expect(caches[0].core.tier == nil && store.reads == reads)
+            #expect(caches[0].core.backingStore == nil && store.reads == reads)
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, tier: true)
             let strict = peers[0].cache("s", key: Int.self, value: String.self, options: options)
             let error = try await expectError(.invalidConfiguration) { _ = try await strict.get(1) }

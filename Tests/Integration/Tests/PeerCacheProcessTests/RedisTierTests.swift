@@ -8,6 +8,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTier
 
 /// Clusters with a real Redis server behind them, which is killed, stopped, full, or restored. Times are printed, not asserted.
 @Suite(.serialized, .timeLimit(.minutes(3)), .enabled(if: RedisServerProcess.isInstalled)) struct RedisTierTests {
@@ -43,7 +44,7 @@ import Testing
     }
 
     private func expectUp(_ peers: [CachePeer]) async throws {
-        try await eventually("the tier answers", seconds: 10) { peers.allSatisfy { $0.core.tier?.isUp == true } }
+        try await eventually("the tier answers", seconds: 10) { peers.allSatisfy { $0.tier?.isUp == true } }
     }
 
     /// Under load all the time: breaks the server, mends it, and looks whether reads and writes go on as they should.
@@ -275,4 +276,9 @@ import Testing
         #expect(try #require(missing).description.contains("redis://:password@host"))
         try await checkTierStore(try store(":secret@"))
     }
+}
+
+/// Lets `checkTierStore` try the library's own store.
+extension RedisTierStore: TierStore {
+    package func write(_ entries: [TierEntry]) async throws -> [Bool] { try await write(entries.map { ($0.key, $0.value, $0.lifetime) }) }
 }

@@ -1,0 +1,59 @@
+internal import PeerCacheEngine
+
+/// The ``Everywhere`` values of a peer.
+final class EverywhereValues: Plugin {
+    private struct State {
+        var all: [EverywhereValue] = []
+        var byName: [String: (value: EverywhereValue, type: ObjectIdentifier)] = [:]
+    }
+
+    private static let countMax = 1024
+    private let state = Lock(State())
+    private let callers: RemoteCallers
+
+    init(callers: RemoteCallers) { self.callers = callers }
+
+    /// In the order of their registration.
+    var all: [EverywhereValue] { state.withLock { $0.all } }
+
+    /// The value of this name: made now, or the one that exists if it is of the same type. One that is impossible is for its caller only.
+    func value(named name: String, of type: ObjectIdentifier, make: (PeerCacheError?) -> EverywhereValue) -> EverywhereValue {
+        state.withLock { values in
+            if let known = values.byName[name] {
+                if known.type == type { return known.value }
+                return make(
+                    PeerCacheError(.incompatibleCache, "the value \"\(name)\" was registered before with another type; use another name"))
+            }
+            guard values.all.count < EverywhereValues.countMax else {
+                return make(
+                    PeerCacheError(.invalidConfiguration, "there are \(EverywhereValues.countMax) values already, which is the limit"))
+            }
+            let value = make(nil)
+            guard value.problem == nil else { return value }
+            values.byName[name] = (value, type)
+            values.all.append(value)
+            return value
+        }
+
+    }
+
+    func handle(_ event: PluginEvent) {
+        switch event {
+        case .tick: for value in all { value.step() }
+        case .clockMovedBack: for value in all { value.startOver() }
+        case .stopped: for value in all { value.stopped() }
+        default: break
+        }
+    }
+
+    func answer(_ message: IncomingMessage) -> Bool {
+        guard case .compareEverywhere(let stamp, let placement) = message.request else { return false }
+        let name = String(decoding: message.cache, as: UTF8.self)
+        if let value = state.withLock({ $0.byName[name]?.value }) {
+            value.answer(stamp, under: placement, type: message.fingerprint, message.reply, callers)
+        } else {
+            message.reply.send(.noLoader())
+        }
+        return true
+    }
+}

@@ -1,0 +1,142 @@
+internal import PeerCacheEngine
+
+/// Gathers loads of single keys into calls of a loader that takes many: when enough wait, or when none has come for a millisecond.
+///
+/// Each key keeps a load of its own, with its own lease: a removal makes the result of one key void, and no other's. Strings that Swift holds for equal
+/// can be different keys: they come in different calls, as the loader's dictionary has room for one of them.
+final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
+    typealias Loader = @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
+    private typealias Waiter = CheckedContinuation<Loaded<Value>?, any Error>
+
+    private struct Batch {
+        var keys: [Key] = []
+        var waiters: [UInt64: (key: Key, waiter: Waiter)] = [:]
+        /// Gathers, then calls the loader.
+        var task: UInt64?
+        /// The bytes of the keys. Empty until the loader is called.
+        var loading: Set<[UInt8]> = []
+    }
+    /// Only loads of the same origin share a batch.
+    private struct Origin: Hashable, Sendable {
+        var depth: Int
+        var privateLoads: PrivateLoads?
+
+        static func == (first: Origin, second: Origin) -> Bool { first.depth == second.depth && first.privateLoads === second.privateLoads }
+        func hash(into hasher: inout Hasher) { hasher.combine(depth) }
+    }
+    private struct State {
+        var batches: [UInt64: Batch] = [:]
+        /// The batch that still accepts keys, for each origin. If a loader's reads were batched with new requests, it would
+        /// also wait for the reads of that batch, and under steady traffic the chain would never end.
+        var gathering: [Origin: UInt64] = [:]
+        var last: UInt64 = 0
+
+        mutating func next() -> UInt64 {
+            last += 1
+            return last
+        }
+    }
+
+    private let state = Lock(State())
+    private let countMax: Int
+    private let tasks: TaskOwner
+    private let loader: Loader
+
+    private static var pause: Duration { .milliseconds(1) }
+    /// Pauses in all, while keys keep coming.
+    private static var pausesMax: Int { 10 }
+
+    /// - Parameter countMax: keys of one call.
+    init(countMax: Int, _ tasks: TaskOwner, _ loader: @escaping Loader) {
+        (self.countMax, self.tasks, self.loader) = (max(1, countMax), tasks, loader)
+    }
+
+    func isLoading(_ key: [UInt8]) -> Bool { state.withLock { $0.batches.values.contains { $0.loading.contains(key) } } }
+
+    var largestRunningBatch: Int { state.withLock { state in state.batches.values.map(\.loading.count).max() ?? 0 } }
+
+    /// Nil: too many calls run.
+    func load(_ key: Key) async throws -> Loaded<Value>? {
+        let id = state.withLock { $0.next() }, origin = Origin(depth: LoadContext.currentDepth, privateLoads: PrivateLoads.joining)
+        return try await withTaskCancellationHandler {
+            try await withCheckedThrowingContinuation { (waiter: Waiter) in
+                enter(key, id, waiter, origin: origin)
+                if Task.isCancelled { leave(id, origin: origin) }
+            }
+        } onCancel: {
+            leave(id, origin: origin)
+        }
+    }
+
+    private func enter(_ key: Key, _ id: UInt64, _ waiter: Waiter, origin: Origin) {
+        let isStarted = state.withLock { state in
+            if let batch = state.gathering[origin], state.batches[batch] != nil {
+                state.batches[batch]?.keys.append(key)
+                state.batches[batch]?.waiters[id] = (key, waiter)
+                if state.batches[batch]?.keys.count == countMax { state.gathering[origin] = nil }
+                return true
+            }
+            let batch = state.next()
+            // The task cannot end before it is in the table: what it does first takes the lock.
+            guard let task = tasks.start({ await self.run(batch, origin: origin) }) else { return false }
+            state.batches[batch] = Batch(keys: [key], waiters: [id: (key, waiter)], task: task)
+            if countMax > 1 { state.gathering[origin] = batch }
+            return true
+        }
+        if !isStarted { waiter.resume(returning: nil) }
+    }
+
+    /// A key is not waited for any more. The call ends with its last one.
+    private func leave(_ id: UInt64, origin: Origin) {
+        let (waiter, task): (Waiter?, UInt64?) = state.withLock { state in
+            guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else { return (nil, nil) }
+            let waiter = state.batches[batch]?.waiters.removeValue(forKey: id)?.waiter
+            guard state.batches[batch]?.waiters.isEmpty == true else { return (waiter, nil) }
+            if state.gathering[origin] == batch { state.gathering[origin] = nil }
+            return (waiter, state.batches.removeValue(forKey: batch)?.task)
+        }
+        if let task { tasks.cancel(task) }
+        waiter?.resume(throwing: CancellationError())
+    }
+
+    private func run(_ batch: UInt64, origin: Origin) async {
+        var count = 0
+        for _ in 0..<Self.pausesMax {
+            let now = state.withLock { $0.gathering[origin] == batch ? $0.batches[batch]?.keys.count : nil }
+            guard let now, now > count else { break }
+            count = now
+            try? await Task.sleep(for: Self.pause)
+        }
+        let keys = state.withLock { state in
+            if state.gathering[origin] == batch { state.gathering[origin] = nil }
+            return state.batches[batch]?.keys ?? []
+        }
+        var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = [], equal: [Key: Int] = [:], seen: Set<[UInt8]> = []
+        // One that was removed meanwhile may be wanted twice.
+        for key in keys where seen.insert(key.keyBytes).inserted {
+            let call = equal[key, default: 0]
+            equal[key] = call + 1
+            if call == calls.count { calls.append(([], [])) }
+            calls[call].keys.append(key)
+            calls[call].bytes.insert(key.keyBytes)
+        }
+        state.withLock { [seen] in $0.batches[batch]?.loading = seen }
+        for call in calls {
+            let context = LoadContext(
+                depth: origin.depth, batcher: ObjectIdentifier(self), privateLoads: origin.privateLoads ?? PrivateLoads())
+            let result: Result<[Key: Loaded<Value>], any Error>
+            do { result = .success(try await context.run { try await loader(call.keys) }) } catch { result = .failure(error) }
+            let waiters = state.withLock { state in
+                let waiters = state.batches[batch]?.waiters.filter { call.bytes.contains($0.value.key.keyBytes) } ?? [:]
+                for id in waiters.keys { state.batches[batch]?.waiters[id] = nil }
+                return waiters
+            }
+            for (_, waiting) in waiters.sorted(by: { $0.key < $1.key }) {
+                waiting.waiter.resume(with: result.map { $0[waiting.key] ?? Loaded(nil) })
+            }
+        }
+        // A key type whose bytes differ from call to call is nobody's answer.
+        let left = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
+        for waiting in left.values { waiting.waiter.resume(returning: Loaded(nil)) }
+    }
+}

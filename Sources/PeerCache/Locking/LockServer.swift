@@ -1,0 +1,84 @@
+internal import PeerCacheEngine
+
+/// Serves the lock requests of other peers' transactions.
+struct LockServer: Plugin {
+    let callers: RemoteCallers
+
+    /// Bounds the wait, and with it the lease, that a caller can ask for.
+    private static let lockWaitMillisecondsMax: UInt64 = 60_000
+
+    func answer(_ message: IncomingMessage) -> Bool {
+        switch message.request {
+        case .lock(let token, let waitMilliseconds, let isReadOnly, let wantsValues, let scheme):
+            guard let (request, keys) = accept(message, isForOwner: true, isStrict: scheme != nil) else { break }
+            let deadline = ClusterClock.monotonicNanoseconds + Int64(min(waitMilliseconds, Self.lockWaitMillisecondsMax)) * 1_000_000
+            lock(
+                keys, KeyLock(token: token, isReadOnly: isReadOnly, deadline: deadline, connection: message.reply.connection),
+                withValues: wantsValues, request)
+        case .unlock(let token):
+            guard let (request, keys) = accept(message, isForOwner: false, isStrict: nil) else { break }
+            // The task of an earlier lock request may not have reached these keys yet, and nothing would release them afterwards.
+            request.cache.updateQueue.abortRequests(of: token)
+            for key in keys { request.cache.updateQueue.end(key.bytes, token) }
+            message.reply.send(.ok)
+        case .validate(let stamp):
+            guard let (request, keys) = accept(message, isForOwner: true, isStrict: false) else { break }
+            message.reply.send(
+                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .refused(.overtaken))
+        default: return false
+        }
+        return true
+    }
+
+    /// Decodes the keys of a request, or refuses it and returns nil.
+    /// - Parameter isStrict: The kind of cache that the caller expects. The peers disagree on it during a deploy that changes it.
+    private func accept(_ message: IncomingMessage, isForOwner: Bool, isStrict: Bool?) -> (CacheRequest, [HashedKey])? {
+        guard let request = callers.accept(message, isForOwner: isForOwner) else { return nil }
+        let isExpected = isStrict != (request.cache.votes == nil)
+        guard isExpected, let keys = WireKeys(message.body) else {
+            message.reply.refuse(isExpected ? .malformed : .unsupported)
+            return nil
+        }
+        return (request, keys.map { request.cache.key(Array($0)) })
+    }
+
+    private func lock(_ keys: [HashedKey], _ lock: KeyLock, withValues: Bool, _ request: CacheRequest) {
+        let cache = request.cache, reply = request.reply
+        guard cache.votes == nil else { return lockAsVoter(keys, lock, request) }
+        cache.counters.add(.served, UInt64(keys.count))
+        startLocking(request, lock.token) {
+            let looks = await OwnerLocks(cache: cache).lock(keys, with: lock.token == 0 ? nil : lock) {
+                withValues ? min($0.readableBytes, LockReply.inlineBytesMax) : 0
+            }
+            guard !looks.isEmpty else { return reply.send(cache.cluster.notOwner) }
+            reply.send(.body(LockReply(valueBytesMax: cache.cluster.valueBytesMax, looks: looks).encoded()))
+        }
+    }
+
+    /// Runs `body` in a task, and registers the request first so that a later `unlock` can abort it.
+    private func startLocking(_ request: CacheRequest, _ token: UInt64, _ body: @escaping @Sendable () async -> Void) {
+        let queue = request.cache.updateQueue
+        queue.beginRequest(of: token)
+        let isStarted = callers.start(request.reply) {
+            await body()
+            queue.endRequest(of: token)
+        }
+        if !isStarted { queue.endRequest(of: token) }
+    }
+
+    /// Answers ``VoterLocks``, whatever this peer's placement is. Without a token, the caller only waits until it may read the keys.
+    private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
+        let queue = request.cache.updateQueue, reply = request.reply
+        guard lock.token == 0 else {
+            startLocking(request, lock.token) { reply.send(await queue.acquire(keys, lock) ? .ok : .timedOut()) }
+            return
+        }
+        let locked = keys.map(\.bytes).filter(queue.blocksRead)
+        guard !locked.isEmpty else { return reply.send(.ok) }
+        callers.start(reply) {
+            for key in locked { await queue.waitToRead(key) }
+            reply.send(.ok)
+        }
+    }
+
+}

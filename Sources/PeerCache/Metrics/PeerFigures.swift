@@ -1,0 +1,49 @@
+internal import PeerCacheAdmin
+internal import PeerCacheEngine
+internal import PeerCacheRegions
+internal import PeerCacheTier
+internal import PeerCacheQuorum
+
+/// The state of a peer at one moment. The metrics and the admin page read only this value.
+struct PeerFigures: Sendable {
+    let labels: MetricLabels
+    let routing: Routing
+    /// The reasons for which the peer is not ready.
+    let reasons: [String]
+    let caches: [UntypedCache]
+    let memory: StoreMemory
+    let outlook: MemoryOutlook
+    let slots: (unsettled: Int, owed: Int, dirty: Int)
+    let silentSlots: Int, nearEntries: Int, loadersRunning: Int, journalEntries: Int, pendingRemovals: Int
+    let tier: (isUp: Bool, pendingCount: Int)?
+    let regions: [RegionLink.Status]
+    let everywhereAges: [(name: String, milliseconds: UInt64?)]
+    let counts: TransportCounts
+    let links: [PeerConnection]
+    let plainConnections: Int, healthScore: Int
+    let counters: StripedCounters<PeerCounter>
+    let events: StripedCounters<EventName>
+    let calls: StripedHistograms<CallKind>
+    let loopDelays: HistogramReading
+    var hitRatios: HitRatios?
+    /// Only the metrics page sets this.
+    var process: ProcessFigures?
+}
+
+extension CachePeer {
+    var figures: PeerFigures {
+        let memory = engine.store.memory, transport = transport
+        var figures = PeerFigures(
+            labels: metrics.labels, routing: cluster.routing, reasons: readiness.reasons, caches: engine.caches.all, memory: memory,
+            outlook: engine.store.outlook(memory), slots: engine.replicator.counts, silentSlots: voters.silentCount,
+            nearEntries: engine.coherence.near.usage.entries, loadersRunning: engine.loaders.count,
+            journalEntries: engine.writes.journal.count,
+            pendingRemovals: engine.pendingRemovals.waiting, tier: tier.map { ($0.isUp, $0.pendingCount) },
+            regions: regions?.links.map(\.status) ?? [], everywhereAges: everywhereValues.all.map { ($0.name, $0.ageMilliseconds) },
+            counts: transport.counts, links: cluster.directory.all(), plainConnections: cluster.directory.plainCount,
+            healthScore: transport.healthScore, counters: cluster.counters, events: broadcast.counts, calls: cluster.callDurations,
+            loopDelays: metrics.loops.delays.reading(.all))
+        figures.hitRatios = metrics.recent.hitRatios(figures)
+        return figures
+    }
+}

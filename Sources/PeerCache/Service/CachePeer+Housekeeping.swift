@@ -1,0 +1,65 @@
+internal import PeerCacheEngine
+
+/// The periodic work of a running peer.
+extension CachePeer {
+    /// Ticks ten times a second until the task is cancelled.
+    func keepHouse() async {
+        var rounds = 0, suspended = cluster.clock.suspendedNanoseconds
+        while !Task.isCancelled {
+            _ = cluster.clock.noteSuspension()
+            if cluster.clock.suspendedNanoseconds != suspended {
+                let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds), duration = suspended - before
+                engine.coherence.near.suspect(Slot.all)  // The clock of the near cache stood still.
+                engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
+            }
+            engine.tick()
+            if rounds % 10 == 0 { report() }
+            if rounds % 100 == 0 { metrics.note(figures) }
+            if rounds % 6_000 == 5_999 { logAdvice() }
+            if rounds == 100 { warnIfAlone() }
+            rounds += 1
+            try? await Task.sleep(for: ClusterClock.untilNextTick)
+        }
+        report()
+    }
+
+    /// Reports the metrics, and warns of refused loads once a minute at most.
+    private func report() {
+        metrics.loops.probe(eventLoopGroup)
+        metrics.reporter?.report(figures)
+        for (index, cache) in engine.caches.all.enumerated() {
+            let count = cache.counters.value(.loadsRefused), now = ClusterClock.monotonicNanoseconds
+            let refused: UInt64? = refusedLoads.withLock { state in
+                if index >= state.counts.count { state.counts.append(0) }
+                let before = exchange(&state.counts[index], with: count)
+                guard count > before, state.warnedAt.map({ now - $0 >= 60_000_000_000 }) ?? true else { return nil }
+                state.warnedAt = now
+                return count - before
+            }
+            guard let refused else { continue }
+            logger.warning(
+                "loads were refused with .overloaded: too many loaders run, or too many callers wait for one; see `limits.loadsMax`",
+                metadata: [
+                    LogKey.cache.rawValue: "\(cache.name)", LogKey.loadsRefused.rawValue: "\(refused)",
+                    LogKey.loadersRunning.rawValue: "\(engine.loaders.count)",
+                ])
+        }
+    }
+
+    /// A peer with a mistyped address forms a cluster of its own, is ready and answers. Only this warning shows the mistake.
+    func warnIfAlone() {
+        let places: String
+        switch configuration.discovery.kind {
+        case .none: return
+        case .peers(let addresses): places = addresses.isEmpty ? "an empty list" : addresses.joined(separator: ", ")
+        case .dns(let name, let port): places = "\(name), port \(port)"
+        case .services(let name): places = name
+        case .custom: places = "a source of the application's own"
+        }
+        guard (cluster.routing.view?.members.count ?? 1) == (isObserver ? 0 : 1) else { return }
+        logger.warning(
+            "no other peer was found: this one is alone. If there should be others, compare `discovery`, `cluster` and `security` with theirs",
+            metadata: [LogKey.address.rawValue: "\(places)"])
+    }
+
+}

@@ -1,0 +1,111 @@
+internal import PeerCacheEngine
+internal import PeerCacheTier
+internal import PeerCacheQuorum
+
+/// Registers caches: checks their options, and connects each to the features that it uses.
+extension CachePeer {
+    /// Returns the cache of this name, as ``CacheRegistry/register(_:types:make:)`` describes.
+    func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
+        var index = CacheIndex(0), problem: PeerCacheError?
+        if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
+            // This runs outside the registry's lock, because it may evict entries. Concurrent calls get the same index.
+            do throws(PeerCacheError) { index = try place(name, options, types) } catch { problem = error }
+        }
+        // On a peer without a network, a primary-backup cache gives the guarantees of a strict one.
+        let votes = problem == nil && !cluster.life.isAlone ? options.scheme.flatMap { voters.votes(of: $0) } : nil
+        let secret = hashKey.hashSecret(cache: name)
+        let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
+            var definition = CacheDefinition(name: name, options: options, types: types, secret: secret, metrics: metrics.cache(name))
+            (definition.index, definition.failure) = (index, conflict ?? problem)
+            guard definition.failure == nil else { return engine.makeCache(definition) }
+            (definition.loader, definition.votes) = (loader, votes)
+            if let tier, votes == nil, options.tier != false {
+                let part = CacheTier(tier, cache: name)
+                (definition.backingStore, definition.observers) = (part, [part])
+            }
+            if let regions { definition.observers.append(regions) }
+            definition.hasLaggingSource = regions != nil && votes == nil && options.sendsRemovalsToRegions
+            return engine.makeCache(definition)
+        }
+        guard isNew else {
+            cache.adopt(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
+            return cache
+        }
+        if let replaced = options.replaces { engine.links.add(name, replaces: replaced) }
+        if cache.copiesObjects {
+            logger.notice(
+                "the values of a cache are objects, so each read decodes one of its own: use structs, or set `sharesObjects` if no object is ever changed",
+                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"])
+        }
+        if !types.isHosted {
+            engine.updater.cachesChanged(isStrict: cache.scheme != nil)
+            CacheHosting.introduce(cache)
+        } else if !isPlaced(cache) {
+            // A hosted cache is registered on an event loop, which must not wait for a placement.
+            cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }
+        }
+        return cache
+    }
+
+    /// Whether this peer already holds the slots that the cache needs.
+    private func isPlaced(_ cache: UntypedCache) -> Bool {
+        let others = engine.caches.all.filter { $0 !== cache && $0.scheme == nil }.map(\.options.copies)
+        return others.isEmpty ? cache.options.copies == PlacementUpdater.defaultCopies : others.contains(cache.options.copies)
+    }
+
+    /// A place for the cache in the store.
+    private func place(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
+        try options.validate(cache: name)
+        if let scheme = options.scheme, !cluster.life.isAlone { try check(scheme, cache: name) }
+        guard options.tier != true || configuration.tier != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration, "cache \"\(name)\": tier is true, and the peer has none; set `tier` of its configuration")
+        }
+        guard options.acrossRegions != .values || configuration.otherRegions.count <= 1 else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\": acrossRegions is .values, and there are \(configuration.otherRegions.count) other regions; values follow to one "
+                    + "only, so use .removals")
+        }
+        do throws(StoreError) {
+            let index = try engine.store.register(name)
+            engine.store.setWatermarkIsolated(options.scheme == nil, index)
+            if types.isVersioned { engine.store.setVersioned(index) }
+            if options.afterlife > 0 { engine.store.setAfterlife(index, ticks: options.afterlife) }
+            if let memoryMax = options.memoryMax { try engine.store.setQuota(index, memoryMax.bytes) }
+            return index
+        } catch { throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))") }
+    }
+
+    private func check(_ scheme: QuorumScheme, cache name: String) throws(PeerCacheError) {
+        guard configuration.minimumPeers != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\" is strict (readFrom + ackedBy > copies), and minimumPeers is nil; set it to more than half of the "
+                    + "peers that you start, so that a part of them never takes itself for a new cluster")
+        }
+        guard scheme.sealQuorum(of: scheme.copies) < scheme.copies || configuration.strictResetAfter != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\" with copies \(scheme.copies), readFrom \(scheme.readFrom) and ackedBy \(scheme.ackedBy) cannot lose a "
+                    + "peer, and strictResetAfter is nil; set it, or use 3, 2 and 2")
+        }
+        guard voters.votes(of: scheme) != nil else {
+            throw PeerCacheError(
+                .invalidConfiguration,
+                "cache \"\(name)\": strict caches have \(VoterDriver.schemesMax) combinations of copies, readFrom and ackedBy already, which is "
+                    + "the limit; use one of those")
+        }
+    }
+
+    private static func advice(_ error: StoreError) -> String {
+        switch error {
+        case .tooManyCaches(let max):
+            "there are \(max) caches already, which is the limit; register one cache for all tenants, and put the tenant into the key"
+        case .tooManyQuotas(let max): "\(max) caches have a memoryMax already, which is the limit; leave it nil here"
+        case .noRoom: "\(error); raise `memory`"
+        case .limitTooSmall, .invalidShards, .cacheNameTooLong, .noMemory: "\(error)"
+        }
+    }
+
+}

@@ -1,0 +1,91 @@
+/// Everything that distinguishes one cache from the others on a peer.
+package struct CacheDefinition {
+    package let name: String
+    package let options: any CacheSettings
+    package let types: CacheTypes
+    package let secret: HashSecret
+    package let metrics: CacheMetrics
+    package var index = CacheIndex(0)
+    package var loader: ErasedLoader?
+    /// If the registration is invalid, every operation throws this error.
+    package var failure: (any Error)?
+    package var votes: (any Votes)?
+    package var backingStore: (any BackingStore)?
+    package var observers: [any WriteObserver] = []
+    /// Whether the data source may lag behind writes in other regions by ``CacheSettings/sourceLag``.
+    package var hasLaggingSource = false
+
+    package init(name: String, options: any CacheSettings, types: CacheTypes, secret: HashSecret, metrics: CacheMetrics) {
+        (self.name, self.options, self.types, self.secret, self.metrics) = (name, options, types, secret, metrics)
+    }
+}
+
+/// The options of a cache that the modules below `PeerCache` read. `CacheOptions` implements and documents them.
+package protocol CacheSettings: Sendable {
+    var ttl: Duration? { get }
+    var ttlJitter: Double { get }
+    var copies: Int { get }
+    var ackedBy: Int { get }
+    var scheme: QuorumScheme? { get }
+    var nearLife: Duration { get }
+    var nearSampling: Int { get }
+    var sharesObjects: Bool { get }
+    var loadTimeout: Duration { get }
+    var refreshAt: Double? { get }
+    var staleFor: Duration { get }
+    var afterlife: UInt32 { get }
+    var softTimeout: Duration? { get }
+    var absentFor: Duration { get }
+    var sourceLag: Duration { get }
+    var sendsRemovalsToRegions: Bool { get }
+    var sendsValuesToRegions: Bool { get }
+    var replaces: String? { get }
+    var keysAreSecret: Bool { get }
+    var throwsIfUnreachable: Bool { get }
+}
+
+/// What two registrations of a cache must have in common.
+package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
+    package var key: String
+    package var value: String
+    package var codec: String
+    /// Values carry a version of their data source.
+    package var isVersioned: Bool
+    /// The types themselves; only for registrations in this process.
+    package var local: [ObjectIdentifier]
+    /// Values are objects, or collections of them: see ``ValueType``.
+    package var hasObjects = false
+
+    package var description: String { "\(key) to \(value) by \(codec)" }
+
+    /// Nil: the cache is registered here. Otherwise what the peers compare that have registered it.
+    private var hostedFingerprint: UInt32?
+
+    package init(key: String, value: String, codec: String, isVersioned: Bool, local: [ObjectIdentifier]) {
+        (self.key, self.value, self.codec, self.isVersioned, self.local) = (key, value, codec, isVersioned, local)
+    }
+
+    /// Of a cache that takes keys and values as bytes, whatever they mean to others.
+    package static let untyped = CacheTypes(key: "bytes", value: "bytes", codec: "none", isVersioned: false, local: [])
+
+    /// Of a cache that only other peers have registered.
+    package static func hosted(fingerprint: UInt32, isVersioned: Bool) -> CacheTypes {
+        var types = CacheTypes(key: "bytes", value: "bytes", codec: "of other peers", isVersioned: isVersioned, local: [])
+        types.hostedFingerprint = fingerprint
+        return types
+    }
+
+    package var isHosted: Bool { hostedFingerprint != nil }
+
+    /// Whether a cache of these types takes the place of one of `others`.
+    package func replaces(_ others: CacheTypes) -> Bool {
+        if isHosted { return others.isHosted && self != others }
+        return self != .untyped && (others == .untyped || others.isHosted)
+    }
+
+    /// What peers compare. 0 of those without types, which means "not checked".
+    package var fingerprint: UInt32 {
+        if let hostedFingerprint { return hostedFingerprint }
+        return self == .untyped ? 0 : max(1, UInt32(truncatingIfNeeded: publicHash("\(key)\u{0}\(value)\u{0}\(codec)")))
+    }
+}

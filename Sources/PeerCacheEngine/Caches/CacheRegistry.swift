@@ -1,0 +1,94 @@
+/// The caches of a peer, by name and by their index in the store.
+package final class CacheRegistry: Sendable {
+    private struct State {
+        /// Those that could be made, in the order of their registration.
+        var all: [UntypedCache] = []
+        /// The same by their place in the store: looked up, never iterated.
+        var byIndex: [CacheIndex: UntypedCache] = [:]
+        /// Also those that could not be made.
+        var byName: [String: UntypedCache] = [:]
+        /// By the public hash of the name, for requests that bring the name as bytes.
+        var byHash: [UInt64: UntypedCache] = [:]
+        /// What was wrong with the first one that could not be made.
+        var problem: (any Error)?
+        /// Those that may still be used: of a `CachePeer` that is gone, or registered anew since.
+        var released: [ReleasedCache] = []
+
+        var isClosed = false
+
+        mutating func release(_ caches: [UntypedCache]) {
+            released.removeAll { $0.cache == nil }
+            released += caches.map { ReleasedCache(cache: $0) }
+        }
+    }
+
+    private struct ReleasedCache {
+        weak var cache: UntypedCache?
+    }
+
+    private let state = Lock(State())
+
+    /// The error of the first registration that has failed.
+    package var problem: (any Error)? { state.withLock { $0.problem } }
+    /// The valid caches, in the order of their registration.
+    package var all: [UntypedCache] { state.withLock { $0.all } }
+    /// Use this only for lookups, because its order is not deterministic.
+    package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }
+    /// Includes replaced registrations, whose loads may still be running, and the handles that have outlived their peer.
+    package var inUse: [UntypedCache] { state.withLock { $0.all + $0.released.compactMap(\.cache) } }
+    /// Whether the application has released the peer and all of its caches.
+    package var isAbandoned: Bool { state.withLock { $0.isClosed } && inUse.isEmpty }
+
+    package subscript(name: String) -> UntypedCache? { state.withLock { $0.byName[name] } }
+
+    package subscript(name: UnsafeRawBufferPointer) -> UntypedCache? {
+        let hash = publicHash(name)
+        guard let cache = state.withLock({ $0.byHash[hash] }), cache.nameBytes.elementsEqual(name) else { return nil }
+        return cache
+    }
+
+    package func noteProblem(_ problem: any Error) { state.withLock { $0.problem = $0.problem ?? problem } }
+
+    /// Returns the cache with this name if its types match, and otherwise adds one. A cache without types, or one that only other peers
+    /// have registered, is replaced.
+    /// - Parameter make: Creates the cache under the registry's lock. It gets the error of a registration that conflicts with an earlier one.
+    package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
+        state.withLock { state in
+            let isSame = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
+            if let existing = state.byName[name], !isSame || !types.replaces(existing.types) {
+                if isSame, existing.types == types || types == .untyped { return (existing, false) }
+                let message =
+                    isSame
+                    ? "cache \"\(name)\" of \(types) was registered before as a cache of \(existing.types); use another name"
+                    : "cache \"\(name)\" was registered before under the same name in another Unicode form; write both alike"
+                return (make(EngineError(.incompatibleCache, message)), false)
+            }
+            let cache = make(nil)
+            if let replaced = state.byName.updateValue(cache, forKey: name) {
+                cache.adopt(keysAreSecret: replaced.keysAreSecret, throwsIfUnreachable: replaced.throwsIfUnreachable)
+            }
+            if let failure = cache.failure {
+                state.problem = state.problem ?? failure
+                return (cache, false)
+            }
+            if let position = state.all.firstIndex(where: { $0.index == cache.index }) {
+                state.release([state.all[position]])
+                state.all[position] = cache
+            } else {
+                state.all.append(cache)
+            }
+            state.byIndex[cache.index] = cache
+            state.byHash[publicHash(name)] = cache
+            return (cache, true)
+        }
+    }
+
+    /// Drops the strong references to the caches, which refer back to the registry. Handles that the application still has keep working.
+    package func close() {
+        state.withLock { state in
+            let before = exchange(&state, with: State(isClosed: true))
+            state.released = before.released
+            state.release(before.all)
+        }
+    }
+}

@@ -1,0 +1,435 @@
+// The caller's side of reads and writes. An operation enters at `UntypedCache`, continues in ``FastCache`` unless the cache is strict,
+// and ``KeyClient`` routes it to the key's owner. The owner's side is in `OwnerReads.swift` and `OwnerWrites.swift`.
+
+extension UntypedCache {
+    /// Finds the value of a key: in the own store, at its owner or voters, at other holders, or by the loader. Nil: the key has no value.
+    ///
+    /// - Parameter reason: why what was found before will not do.
+    /// - Throws: the loader's own error when it ran here; otherwise `PeerCacheError` or `CancellationError`.
+    package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> Found? {
+        let found: Found?
+        var reason = reason
+        switch try await outcome(key, offers: false) {
+        case .found(let held): found = held
+        // The owner has no loader.
+        case .lease(let lease):
+            reason = reason ?? lease.miss
+            found = try await load(key, under: lease)
+        }
+        count(key, found?.source ?? .absent, reason)
+        return found
+    }
+
+    /// The same for a caller that would load the key itself.
+    package func readOrLease(_ key: HashedKey) async throws -> ReadOutcome {
+        let outcome = try await outcome(key, offers: true)
+        switch outcome {
+        case .found(let found): count(key, found?.source ?? .absent)
+        case .lease(let lease): count(key, .loaded, lease.miss)
+        }
+        return outcome
+    }
+
+    /// The same without loading. No near copy is made: owners do not note who asks so, and would not tell of changes.
+    package func readHeld(_ key: HashedKey) async throws -> Found? {
+        let found = try await readHeldUncounted(key)
+        count(key, found?.source ?? .absent)
+        return found
+    }
+
+    package func readHeldUncounted(_ key: HashedKey) async throws -> Found? {
+        let isPending = pendingRemovals.covers(key, of: self), fence = invalidationFence(for: key)
+        var found = isPending ? nil : try await consistency.readHeld(key)
+        if let value = found, isInvalidated(value, of: key, by: fence) { found = nil }
+        found?.isCacheable = false
+        return found
+    }
+
+    private func outcome(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+        if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: offers) }
+        return try await sharedOutcome(key, offers: offers)
+    }
+
+    /// Reads a key, and shares its load with all other readers.
+    func sharedOutcome(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+        if !pendingRemovals.covers(key, of: self) {
+            let fence = invalidationFence(for: key), outcome = try await consistency.read(key, offers: offers)
+            guard let value = outcome.value, isInvalidated(value, of: key, by: fence) else { return outcome }
+            if case .lease(let lease) = outcome { _ = await end(lease, of: key, .gone) }
+        }
+        trail.note(key.hash, .absent)
+        return try await loadHere(key, offers: offers)
+    }
+
+    /// What was found cannot be decoded: it goes, and the key is loaded again.
+    package func replace(undecodable found: Found, _ key: HashedKey) async throws -> Found? {
+        // Removing writes a tombstone above the entry, on all holders; the load that follows is newer still.
+        _ = try await consistency.write(.tombstone(), to: key)
+        return try await read(key, after: .undecodable)
+    }
+
+    /// Writes a value. One that is too long is refused, and an older one goes: it would be read as if it were current.
+    package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> Written {
+        let deadline = ClusterClock.monotonicNanoseconds + cluster.callTimeout
+        do {
+            try checkSize(value)
+            counters.add(.sets)
+            let mark = pendingRemovals.mark
+            let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key)
+            pendingRemovals.forget(key, of: self, upTo: mark)
+            return written
+        } catch let error as any CodedError where error.kind == .valueTooLarge {
+            _ = try await Deadline.limit(to: deadline) { try await consistency.write(removal(by: value), to: key) }
+            throw error
+        }
+    }
+
+    package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> Written {
+        counters.add(.removes)
+        let mark = pendingRemovals.mark, written = try await consistency.write(.tombstone(version: version), to: key)
+        pendingRemovals.forget(key, of: self, upTo: mark)
+        return written
+    }
+
+}
+
+/// Routes an operation to the key's owner, and retries it at the successor if the owner has gone. ``CallerOperation`` makes the decisions.
+package struct KeyClient {
+    /// The cache's own cluster, or that of another region.
+    package let cluster: Cluster
+
+    package init(cluster: Cluster) { self.cluster = cluster }
+
+    package enum Attempt<Result> {
+        case done(Result)
+        /// - Parameter error: what the operation throws if this was the last attempt; reads load then.
+        case failed(CallerOperation.Event, (any Error)? = nil)
+    }
+
+    /// - Parameter attempt: asks a peer, or does what else a read does without its owner.
+    package func run<Result>(
+        _ kind: CallerOperation.Kind, _ hash: UInt64,
+        _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
+    ) async throws -> Result {
+        let timeout = cluster.requestPatience.nanoseconds
+        var now = ClusterClock.monotonicNanoseconds
+        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.begins
+        let deadline = cluster.makeDeadline(at: operation.deadline)
+        var digest: UInt64 = 0, problem: (any Error)?
+        while true {
+            let routing = cluster.routing, owner = routing.owner(hash)
+            let step = operation.next(after: event, owner: owner, now: now)
+            switch step {
+            case .ask, .askCopies, .load:
+                digest = routing.digest
+                do {
+                    switch try await attempt(step, routing, deadline) {
+                    case .done(let result): return result
+                    case .failed(let next, let error): (event, problem) = (next, error)
+                    }
+                } catch { throw operation.isAmbiguous ? Self.unsure(error) : error }
+            case .wait(let other, let nanoseconds):
+                event = .waited(hasCome: await cluster.waitForPath(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds)))
+                try Task.checkCancellation()
+            case .fail:
+                let error: any Error = owner == nil ? nobodyOwns : problem ?? nobodyOwns
+                throw operation.isAmbiguous ? Self.unsure(error) : error
+            }
+            now = ClusterClock.monotonicNanoseconds
+        }
+    }
+
+    /// The error of a write of which an earlier attempt may have taken effect.
+    package static func unsure(_ error: any Error) -> any Error {
+        guard let kind = error.coded?.kind, kind != .indeterminate else { return error }
+        return EngineError(.indeterminate, "an earlier attempt was sent and not answered", underlying: error)
+    }
+
+    package var nobodyOwns: EngineError {
+        EngineError(
+            .peerUnreachable,
+            cluster.isObserver
+                ? "this observer has found no peer of the cluster: check `discovery`"
+                : "no peer holds slots: all have weight 0 or are leaving, or this one joins again")
+    }
+
+    /// The other peer does not see itself as the owner. If it has other members than this one, both compare their lists.
+    package func refused(under placement: UInt64, by other: PeerID, _ routing: Routing) -> CallerOperation.Event {
+        let isAgreed = placement == routing.digest
+        if !isAgreed { cluster.synchronize(with: other) }
+        return .refused(isAgreed: isAgreed)
+    }
+}
+
+/// A fast cache: the owner of a key alone answers reads of it and orders its writes; the other holders follow (`Protocol.md, "Fast caches"`). Here is
+/// what its callers do; ``KeyOwner`` is what the owner does.
+package struct FastCache: Consistency {
+    package let cache: UntypedCache
+    package var cluster: Cluster { cache.cluster }
+    var client: KeyClient { KeyClient(cluster: cluster) }
+
+    package init(cache: UntypedCache) { self.cache = cache }
+}
+
+// MARK: Reads
+
+extension FastCache {
+    /// Asks the owner; if it is silent, the other holders; at last the loader here.
+    package func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+        let kind = CallerOperation.Kind.read(loads: cache.loader != nil || offers, isPatient: !offers && needsAnswer)
+        return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
+            switch step {
+            case .ask(let owner) where owner == routing.me: return try await readHere(key, offers: offers)
+            case .ask(let owner): return try await read(key, at: owner, routing, offers: offers, deadline)
+            case .askCopies(let silent):
+                if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(.found(found)) }
+                return .failed(.heldNowhere(isReached: cluster.isReached(silent)))
+            case .load, .wait, .fail:
+                if cluster.isObserver, cache.loader == nil, !offers, routing.placement.isEmpty { throw client.nobodyOwns }
+                cache.trail.note(key.hash, .absent, .ownerLost)
+                if !offers { try checkAnswered() }
+                return .done(try await loadHere(key, offers: offers))
+            }
+        }
+    }
+
+    /// A read throws if nobody answers.
+    private var needsAnswer: Bool { cache.throwsIfUnreachable && cache.loader == nil }
+
+    /// Nobody has said that the key has no value.
+    private func checkAnswered() throws {
+        if needsAnswer { throw EngineError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers") }
+        if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
+    }
+
+    /// This peer is the owner.
+    private func readHere(_ key: HashedKey, offers: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
+        switch cache.owner.read(key.hash, cluster.routing, offers: offers, lookUp: { cache.owner.held(key) }) {
+        case .found(let found): return .done(.found(found))
+        case .absent: return .done(.found(nil))
+        case .takingOver:
+            let found = await withCheckedContinuation { continuation in
+                cache.owner.readFromTakeoverSource(key) { continuation.resume(returning: $0) }
+            }
+            if let found { return .done(.found(found)) }
+            fallthrough
+        case .refused: return notServing(canLoad: offers || cache.loader != nil)
+        case .later: break
+        }
+        let load = await cache.joinLoad(key, offers: offers)
+        if case .tooLong = load { return .done(try await cache.loadHere(key, offers: offers)) }
+        return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: offers || cache.loader != nil)
+    }
+
+    private func read(
+        _ key: HashedKey, at owner: PeerID, _ routing: Routing, offers: Bool, _ deadline: Deadline
+    ) async throws -> KeyClient.Attempt<ReadOutcome> {
+        let loader: Request.Loader = offers ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
+        // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
+        var patience = cache.loadPatience
+        if loader == .owner { patience.silenceDeadline = deadline.nanoseconds }
+        let message = cache.message(.get(loadedBy: loader, keepsNear: cache.keepsNear), key: key.bytes)
+        let response = await cluster.call(owner, message, patience: patience, leavesSilent: true)
+        cache.trail.note(key.hash, ifMissed: response)
+        switch response {
+        case .value(var found, let nearNumber, _):
+            found.isCacheable = cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: owner)
+            return .done(.found(found))
+        case .absent: return .done(.found(nil))
+        case .load(let number, let old, let miss): return .done(.lease(LoadLease(lender: .at(owner), number: number, old: old, miss: miss)))
+        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
+        case .refused(.shuttingDown) where needsAnswer && !offers: return .failed(.refused(isAgreed: true))  // It will soon have a successor.
+        case .noLoader, .refused(.valueTooLarge), .refused(.shuttingDown): return .done(try await loadHere(key, offers: offers))
+        default: return .failed(.unanswered(try silence(response, of: owner)))
+        }
+    }
+
+    /// As a change that keeps what is held: the owner, whatever its version, answers such a question without loading.
+    package func readHeld(_ key: HashedKey) async throws -> Found? {
+        try await client.run(.read(loads: false, isPatient: needsAnswer), key.hash) {
+            step, routing, deadline -> KeyClient.Attempt<Found?> in
+            switch step {
+            case .ask(let owner) where owner == routing.me:
+                guard let look = await cache.owner.look(at: key) else { return notServing() }
+                return .done(look.found)
+            case .ask(let owner): return try await readHeld(key, at: owner, routing, deadline)
+            case .askCopies(let silent):
+                if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(found) }
+                return .failed(.heldNowhere(isReached: cluster.isReached(silent)))
+            case .load, .wait, .fail:
+                if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "the peer has stopped") }
+                if cluster.isObserver, routing.placement.isEmpty { throw client.nobodyOwns }
+                try checkAnswered()
+                return .done(nil)
+            }
+        }
+    }
+
+    private func readHeld(
+        _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
+    ) async throws -> KeyClient.Attempt<Found?> {
+        let message = cache.message(.look(isReadOnly: true, wantsTurn: false), key: key.bytes)
+        switch await cluster.call(owner, message, patience: Patience(deadline), leavesSilent: true) {
+        case .look(let look):
+            giveBack(look, of: key, to: owner)
+            return .done(look.found)
+        case .noLoader: return .done(nil)  // The owner does not know the cache, so it has stored nothing.
+        case .refused(.overtaken): return .failed(.overtaken)
+        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
+        case .refused(.shuttingDown): return .failed(.refused(isAgreed: true))  // It will soon have a successor.
+        case let response: return .failed(.unanswered(try silence(response, of: owner)))
+        }
+    }
+
+    /// The loader of this process, as nobody else answers or loads. If it fails, the expired value of any holder.
+    private func loadHere(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+        do { return try await cache.loadHere(key, offers: offers) } catch {
+            guard let found = await expired(key) else { throw error }
+            return .found(found)
+        }
+    }
+
+    package func expired(_ key: HashedKey) async -> Found? {
+        guard cache.afterlife > 0,
+            let found = try? await readElsewhere(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
+        else { return nil }
+        if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
+        return found
+    }
+
+    /// The owner does not answer: what do the other holders have? They answer what they hold and never load.
+    /// - Parameters:
+    ///   - silent: the owner; nil: it is asked, too.
+    ///   - orExpired: a value that is over its time to live will do.
+    private func readElsewhere(
+        _ key: HashedKey, _ routing: Routing, silent: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
+    ) async throws -> Found? {
+        if let silent {
+            cluster.logger.debug(
+                "owner does not answer", metadata: [LogKey.peer.rawValue: "\(silent)", LogKey.cache.rawValue: "\(cache.name)"])
+        }
+        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes), owner = silent ?? routing.owner(key.hash)
+        for holder in routing.holders(key.hash, copies: cache.options.copies) where holder != silent {
+            var found: Found?
+            if holder == routing.me {
+                // From a peer that is cut off nobody hears of removals.
+                let isCurrent = owner.map { $0 == cluster.me || cluster.isReached($0) } ?? true
+                if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
+            } else if case .value(let value, _, _) = await cluster.call(holder, message, patience: Patience(deadline), leavesSilent: true) {
+                found = value
+            }
+            if var found {
+                found.source = .fallback  // also from the own store
+                found.isCacheable = false  // a copy may lag behind its silent owner
+                return found
+            }
+            try Task.checkCancellation()
+        }
+        return nil
+    }
+
+}
+
+// MARK: Writes
+
+extension FastCache {
+    package func write(_ content: Content, to key: HashedKey) async throws -> Written { try await write(content, to: key, olderThan: nil) }
+
+    /// - Parameter written: a write that a crashed owner has confirmed: only what is older than that goes. Nil: an ordinary write.
+    package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> Written {
+        try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<Written> in
+            guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), unsettled) }
+            guard owner == routing.me else {
+                if written == nil { cache.dropNear(key, below: nil) }
+                return try await write(content, to: key, olderThan: written, at: owner, routing, deadline)
+            }
+            let stored = try await cache.owner.write(KeyOwner.Write(content: content, written: written), to: key, deadline: deadline)
+            if stored.step == .refuse { return notServing() }
+            return .done(Written(stamp: stored.stamp, isCacheable: stored.status == .ok && cache.replicator.isServing(key.hash)))
+        }
+    }
+
+    private func write(
+        _ content: Content, to key: HashedKey, olderThan written: Stamp?, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
+    ) async throws -> KeyClient.Attempt<Written> {
+        if cache.replicator.lease.isCutOff(from: owner) { return notServing() }
+        let response = await cache.writes.fence.attempt(at: cluster.clock) { begun, fence in
+            let request = written.map { Request.removeOlder(than: $0) } ?? .write(begun: begun, fence: fence, keepsNear: cache.keepsNear)
+            return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), patience: Patience(deadline))
+        }
+        switch response {
+        case .written(let stamp, let nearNumber):
+            if written == nil { acknowledged(key, stamp, by: owner) }
+            return .done(Written(stamp: stamp, isCacheable: cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: owner)))
+        case .superseded(let stamp):
+            cache.dropNear(key, below: stamp)
+            return .done(Written(stamp: stamp, isCacheable: false))
+        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), unsettled)
+        case .refused(.tooLate): return .failed(.tooLate, tooLate(for: owner))
+        case .timedOut: throw cache.owner.unconfirmed
+        default: return try unanswered(response, by: owner, mayHaveWritten: true)
+        }
+    }
+
+    /// Another peer has carried out a write.
+    package func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
+        cache.dropNear(key, below: stamp)
+        if CallerJournal.isNeeded(ackedBy: cache.options.ackedBy, copies: cache.options.copies) {
+            cache.writes.journal.note(key, of: cache, stamp, at: owner)
+        }
+    }
+}
+
+// MARK: What went wrong
+
+extension FastCache {
+    /// Returns why the owner has not answered, or throws if the response ends the operation.
+    private func silence(_ response: Response, of owner: PeerID) throws -> CallerOperation.Silence {
+        switch response {
+        case .unanswered(.unreachable): .unreachable
+        case .unanswered(.closed): .closed
+        case .unanswered(.timedOut): .silent
+        default: throw cache.error(of: response, from: owner)
+        }
+    }
+
+    /// - Parameter mayHaveWritten: what was sent changes the key.
+    package func unanswered<Result>(
+        _ response: Response, by owner: PeerID, mayHaveWritten: Bool
+    ) throws -> KeyClient.Attempt<Result> {
+        let silence = try silence(response, of: owner), mayHaveWritten = mayHaveWritten && silence != .unreachable
+        let failure: PeerCallError? = if case .unanswered(let failure) = response { failure } else { nil }
+        guard !cluster.tasks.isStopped else {
+            guard mayHaveWritten else { throw EngineError(.shuttingDown, "the peer has stopped") }
+            throw EngineError(
+                .indeterminate, "this peer stopped before peer \(owner), the key's owner, had confirmed the write", underlying: failure)
+        }
+        let error =
+            mayHaveWritten
+            ? EngineError(.indeterminate, "peer \(owner), the key's owner, did not confirm the write", underlying: failure)
+            : EngineError(.peerUnreachable, "peer \(owner), the key's owner, cannot be reached, and none has taken its place")
+        return .failed(.unanswered(silence, mayHaveWritten: mayHaveWritten), error)
+    }
+
+    private func tooLate(for owner: PeerID) -> EngineError {
+        EngineError(
+            .peerUnreachable,
+            "peer \(owner), the key's owner, reads requests later than requestTimeout (\(cluster.requestTimeout)), or the times of the two "
+                + "peers differ by that")
+    }
+
+    /// This peer was asked as the owner, but does not serve the key's slot.
+    ///
+    /// A takeover or a short lapse of the lease is worth waiting for. A peer that is still searching has already waited in `prepare`.
+    func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
+        let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
+        guard cache.replicator.lease.hasLapsed else {
+            return .failed(.refused(isAgreed: true), cache.replicator.lease.allowsWrites ? unsettled : error)
+        }
+        return .failed(canLoad || !cluster.life.speaksAsOwner ? .notAuthoritative : .refused(isAgreed: true), error)
+    }
+
+    package var unsettled: EngineError {
+        EngineError(.peerUnreachable, "The key was locked, or its owner was not ready to serve it in time. Nothing was changed.")
+    }
+}

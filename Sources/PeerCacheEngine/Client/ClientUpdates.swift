@@ -1,0 +1,130 @@
+// The caller's side of `update`, which reads a key at its owner and then writes it if it has not changed.
+
+extension UntypedCache {
+    /// Changes what is held of a key, without loading. `decide` runs again if another write came first; what it throws is passed on.
+    package func change<Result>(_ key: [UInt8], _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
+        let began = ClusterClock.monotonicNanoseconds
+        defer { metrics.operations.record(.set, since: began) }
+        // By the application's own code: it is passed on as it is, and no failure of the cache.
+        var thrown: (any Error)?
+        do {
+            var deadline = try await prepare(key)
+            let key = self.key(key)
+            if pendingRemovals.covers(key, of: self) {
+                deadline = min(deadline, cluster.makeDeadline().nanoseconds)
+                _ = try await Deadline.limit(to: deadline) { try await remove(key) }
+            }
+            let fence = invalidationFence(for: key)
+            func decideChecked(_ found: Found?) throws -> (Change, Result) {
+                let found = found.flatMap { isInvalidated($0, of: key, by: fence) ? nil : $0 }
+                let (change, result): (Change, Result)
+                do { (change, result) = try Deadline.withoutLimit { try decide(found) } } catch {
+                    thrown = error
+                    throw error
+                }
+                switch change {
+                case .keep, .write(.absence, _): break
+                case .write(.value(let bytes, _, _, _), _):
+                    try checkSize(bytes)
+                    counters.add(.sets)
+                case .write(.tombstone(let version), _):
+                    guard types.isVersioned == (version != nil) else {
+                        throw EngineError(
+                            .invalidConfiguration,
+                            "cache \"\(name)\" has versions of its data source: what is removed needs one; call remove(_:sourceVersion:)")
+                    }
+                    counters.add(.removes)
+                }
+                return (change, result)
+            }
+            return try await Deadline.limit(to: deadline) { try await consistency.change(key, decideChecked) }
+        } catch { throw thrown ?? failed(error) }
+    }
+
+    package var cannotChange: EngineError {
+        EngineError(
+            .invalidConfiguration,
+            "cache \"\(name)\" is strict (readFrom + ackedBy > copies): its voters cannot compare and store in one step. Use a fast cache "
+                + "for what is updated in place, with copies 3 and ackedBy 2 if it should outlive a crash")
+    }
+
+}
+
+extension FastCache {
+    /// Changes a key: looks at it at its owner, decides, and writes if the key still has the guard that was seen.
+    package func change<Result>(_ key: HashedKey, _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
+        // It stands for a strict one in a test, which must not find more than users have.
+        if cache.options.scheme != nil { throw cache.cannotChange }
+        var wantsTurn = false
+        return try await client.run(.change, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in
+            guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), unsettled) }
+            let attempt =
+                owner == routing.me
+                ? try await changeHere(key, deadline, wantsTurn: wantsTurn, decide)
+                : try await change(key, at: owner, routing, deadline, wantsTurn: wantsTurn, decide)
+            if case .failed(.overtaken, _) = attempt { wantsTurn = true }
+            return attempt
+        }
+    }
+
+    private func changeHere<Result>(
+        _ key: HashedKey, _ deadline: Deadline, wantsTurn: Bool, _ decide: (Found?) throws -> (Change, Result)
+    ) async throws -> KeyClient.Attempt<Result> {
+        let turn = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn, until: deadline.nanoseconds)
+        // If the wait has timed out, `decide` could see a transaction that is only partly written.
+        if cache.updateQueue.blocksWrite(of: key.bytes, turn: turn) { return notServing() }
+        guard let look = await cache.owner.look(at: key, turn: turn) else { return notServing() }
+        // Once more for what is not written.
+        defer { cache.updateQueue.end(key.bytes, look.turn) }
+        let (change, result) = try decide(look.found)
+        guard case .write(let content, let kept) = change else { return .done(result) }
+        let whole = key.withView { cache.owner.complete(content, keeping: kept, of: $0, seen: look.guardStamp) }
+        guard let whole else { return overtaken() }
+        switch try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key, deadline: deadline).step {
+        case .copy, .superseded: return .done(result)
+        case .overtaken, .tooLate: return overtaken()
+        case .refuse: return notServing()
+        }
+    }
+
+    private func change<Result>(
+        _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline, wantsTurn: Bool,
+        _ decide: (Found?) throws -> (Change, Result)
+    ) async throws -> KeyClient.Attempt<Result> {
+        let look: Look
+        switch await cluster.call(
+            owner, cache.message(.look(isReadOnly: false, wantsTurn: wantsTurn), key: key.bytes), patience: Patience(deadline))
+        {
+        case .look(let seen): look = seen
+        case .refused(.overtaken): return overtaken()
+        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), unsettled)
+        case let response: return try unanswered(response, by: owner, mayHaveWritten: false)
+        }
+        var isWritten = false
+        defer { if !isWritten { giveBack(look, of: key, to: owner) } }
+        let (change, result) = try decide(look.found)
+        guard case .write(let content, let kept) = change else { return .done(result) }
+        isWritten = true
+        let request = Request.change(begun: cluster.now, expected: look.guardStamp, turn: look.turn, keeps: kept)
+        switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), patience: Patience(deadline)) {
+        case .written(let stamp, _): acknowledged(key, stamp, by: owner)
+        case .superseded(let stamp): cache.dropNear(key, below: stamp)
+        case .refused(.overtaken), .refused(.tooLate): return overtaken()
+        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), unsettled)
+        case .timedOut: throw cache.owner.unconfirmed
+        case let response: return try unanswered(response, by: owner, mayHaveWritten: true)
+        }
+        return .done(result)
+    }
+
+    /// Nothing is to be written: others need not wait.
+    func giveBack(_ look: Look, of key: HashedKey, to owner: PeerID) {
+        if look.turn != 0 { cluster.post(cache.message(.endTurn(look.turn), key: key.bytes), to: owner) }
+    }
+
+    private func overtaken<Result>() -> KeyClient.Attempt<Result> {
+        .failed(
+            .overtaken, EngineError(.overloaded, "cache \"\(cache.name)\": others changed the key first each time; nothing happened"))
+    }
+
+}

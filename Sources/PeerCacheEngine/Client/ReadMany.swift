@@ -1,0 +1,244 @@
+extension UntypedCache {
+    /// What is known of many keys; those that are left open are to be read alone.
+    package func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
+        let fenced = indicesNeedingFence(in: keys)
+        var answers =
+            if let nested = NestedBatchRead(self) { try await nested.readMany(keys) } else { try await consistency.readMany(keys) }
+        for index in fenced { answers[index] = .open }
+        return answers
+    }
+
+    /// Looks for many keys that may have to be loaded, as ``LoadPace`` says.
+    /// - Parameters:
+    ///   - deadline: in monotonic nanoseconds. No search begins that might end later, as long as the slowest one so far.
+    ///   - find: gets the place of a key.
+    /// - Returns: what was found, by place, in any order.
+    package func loadMany<Output: Sendable>(
+        count: Int, until deadline: Int64 = .max, _ find: @escaping @Sendable (Int) async throws -> Output
+    ) async throws -> [(Int, Output)] {
+        try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, took: Int64).self) { group in
+            var pace = LoadPace(count: count, batch: loader?.batch ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
+            results.reserveCapacity(count)
+            var refusal: (any Error)?
+            while true {
+                while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let place = pace.start() {
+                    group.addTask {
+                        let began = ClusterClock.monotonicNanoseconds, result: Result<Output, any Error>
+                        do { result = .success(try await find(place)) } catch { result = .failure(error) }
+                        return (place, result, ClusterClock.monotonicNanoseconds - began)
+                    }
+                }
+                guard let (place, result, took) = try await group.next() else { break }
+                slowest = max(slowest, took)
+                switch result {
+                case .success(let found):
+                    results.append((place, found))
+                    pace.ended()
+                case .failure(let error as any CodedError) where error.kind == .overloaded:
+                    refusal = error
+                    pace.ended(refused: place)
+                case .failure(let error): throw error
+                }
+            }
+            if pace.left > 0, let refusal { throw refusal }
+            return results
+        }
+    }
+
+    /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.
+    package func readDeadline(keyCount: Int) -> Int64 { loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .max }
+}
+
+/// Many keys at once: own ones from the own store, others in requests to their owners.
+extension FastCache {
+    /// Bytes of keys in one request, which has to fit a frame.
+    private static let batchBytesMax = 128 * 1024
+
+    /// What one owner is to be asked for: in one request after another, as it loads up to ``LoadPace/widthMax`` keys at a time for each.
+    private struct Questions: Sendable {
+        let owner: PeerID
+        /// Of the keys, as the caller counts them.
+        var indices: [Int] = []
+        private var asked = 0
+
+        init(owner: PeerID) { self.owner = owner }
+
+        /// The next request.
+        mutating func next(_ keys: KeyList) -> Batch? {
+            guard asked < indices.count else { return nil }
+            var batch = Batch(), end = asked
+            let last = min(indices.count, asked + WireLimits.keysMax)
+            keys.bytes.withUnsafeBytes { bytes in
+                while end < last, batch.keys.count + keys.wireRange(indices[end]).count <= FastCache.batchBytesMax {
+                    batch.keys.append(contentsOf: bytes[keys.wireRange(indices[end])])
+                    end += 1
+                }
+            }
+            batch.indices = indices[asked..<end]
+            asked = end
+            return batch
+        }
+    }
+
+    /// One request.
+    private struct Batch: Sendable {
+        var indices: ArraySlice<Int> = []
+        /// As the request has them.
+        var keys: [UInt8] = []
+    }
+
+    /// A key that this peer owns and does not hold.
+    private struct Missing: Sendable {
+        let index: Int
+        let key: HashedKey
+    }
+
+    private enum Part: Sendable {
+        /// - Parameter asked: which of the ``Questions``.
+        case answer(Response, Batch, asked: Int)
+        case own([(Int, Found?)])
+    }
+
+    package func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
+        var answers = [ManyAnswer](repeating: .open, count: keys.count)
+        let tokens = cache.keepsNear ? keys.hashes.map(cache.nearToken) : nil
+        var questions: [Questions] = []
+        let missing = findOwn(keys, tokens, &questions, &answers)
+        if questions.count == 1, missing.isEmpty {
+            while let batch = questions[0].next(keys) {
+                take(try await ask(batch, of: questions[0].owner), batch, &questions[0], keys, tokens, &answers)
+            }
+        } else if !questions.isEmpty || !missing.isEmpty {
+            try await withThrowingTaskGroup(of: Part.self) { group in
+                func askNext(_ asked: Int, _ group: inout ThrowingTaskGroup<Part, any Error>) {
+                    guard let batch = questions[asked].next(keys) else { return }
+                    let owner = questions[asked].owner
+                    group.addTask { .answer(try await ask(batch, of: owner), batch, asked: asked) }
+                }
+                for asked in questions.indices { askNext(asked, &group) }
+                if !missing.isEmpty {
+                    group.addTask {
+                        .own(try await cache.loadMany(count: missing.count) { try await cache.read(missing[$0].key) })
+                    }
+                }
+                while let part = try await group.next() {
+                    switch part {
+                    case .answer(let response, let batch, let asked):
+                        take(response, batch, &questions[asked], keys, tokens, &answers)
+                        askNext(asked, &group)
+                    case .own(let found):
+                        for (place, found) in found {
+                            let own = missing[place]
+                            answers[own.index] = found.map { .other(ManyFound($0, own.key, tokens?[own.index])) } ?? .absent
+                        }
+                    }
+                }
+            }
+        }
+        cache.hotKeys.read(keys, answers, cache.index)
+        return answers
+    }
+
+    /// Takes what the own store holds of the keys that this peer owns.
+    /// - Parameters:
+    ///   - tokens: of the near store, from before the search; nil: no near copies are kept.
+    ///   - questions: gets what other owners are to be asked for.
+    /// - Returns: own keys that are not held.
+    private func findOwn(
+        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ questions: inout [Questions], _ answers: inout [ManyAnswer]
+    ) -> [Missing] {
+        var own: [Int] = []
+        // Place of each owner's questions, by its index among the placement's members: looked up, never iterated.
+        var places: [Int: Int] = [:]
+        var (lastOwner, lastPlace) = (-1, 0)
+        let routing = cluster.routing, placement = routing.placement, me = routing.myIndex
+        for index in 0..<keys.count {
+            guard keys[index].count <= WireLimits.keyBytesMax else { continue }  // it throws when it is asked for alone
+            guard let owner = placement.ownerIndex(hash: keys.hashes[index]), owner != me else {
+                own.append(index)
+                continue
+            }
+            if owner != lastOwner { (lastOwner, lastPlace) = (owner, places[owner] ?? questions.count) }
+            if lastPlace == questions.count {
+                questions.append(Questions(owner: placement.members[owner].id))
+                places[owner] = lastPlace
+            }
+            questions[lastPlace].indices.append(index)
+        }
+        return own.isEmpty ? [] : readOwn(own, keys, tokens, routing, &answers)
+    }
+
+    /// - Returns: keys that are not held.
+    private func readOwn(
+        _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ answers: inout [ManyAnswer]
+    ) -> [Missing] {
+        var missing: [Missing] = []
+        let owner = cache.owner, hashes = own.map { keys.hashes[$0] }
+        for (place, index) in own.enumerated() {
+            if place % ByteStore.prefetched == 0 { cache.store.prefetch(hashes[place...].prefix(ByteStore.prefetched)) }
+            let key = keys.key(index)
+            if case .found(let found) = owner.read(key.hash, routing, lookUp: { owner.held(key) }) {
+                answers[index] = tokens.map { .other(ManyFound(found, key, $0[index])) } ?? .bytes(found.bytes)
+            } else {
+                missing.append(Missing(index: index, key: key))
+            }
+        }
+        cache.counters.add(.ownHits, UInt64(own.count - missing.count))
+        return missing
+    }
+
+    /// Sends one request. If the response has no values, its keys are read one by one.
+    /// - Throws: when the loader did, there, or when there is too much to do.
+    private func ask(_ batch: Batch, of owner: PeerID) async throws -> Response {
+        var patience = cache.loadPatience
+        if cache.loader == nil { patience.silenceDeadline = cluster.makeDeadline().nanoseconds }
+        let message = cache.message(.getMany(keepsNear: cache.keepsNear), body: batch.keys)
+        let response = await cluster.call(owner, message, patience: patience, leavesSilent: true)
+        switch response {
+        case .loadFailed, .timedOut, .refused(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
+            throw cache.error(of: response, from: owner)
+        default: return response
+        }
+    }
+
+    private func take(
+        _ response: Response, _ batch: Batch, _ questions: inout Questions, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
+        _ answers: inout [ManyAnswer]
+    ) {
+        guard case .values(let block, let nearNumber) = response else { return }
+        let isCacheable = cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: questions.owner)
+
+        var hits = 0, misses = 0, isUnloaded = false
+        block.withUnsafeReadableBytes { bytes in
+            for item in WireItems(bytes) where item.index < batch.indices.count {
+                let index = batch.indices[batch.indices.startIndex + item.index]
+                guard let range = item.value else {
+                    if item.isUnloaded, cache.loader != nil {
+                        isUnloaded = true
+                        continue
+                    }
+                    misses += 1
+                    answers[index] = .absent
+                    continue
+                }
+                guard let value = block.getSlice(at: block.readerIndex + range.lowerBound, length: range.count) else { continue }
+                hits += 1
+                guard isCacheable, let life = item.life else {
+                    answers[index] = .bytes(value)
+                    continue
+                }
+                // In memory of its own: a near copy must not keep the other values.
+                let copy = ByteBuffer(bytes: value.readableBytesView)
+                let found = Found(
+                    bytes: copy, stamp: life.stamp, ttlMilliseconds: life.ttlMilliseconds, source: .peer, tags: life.tags)
+                answers[index] = .other(ManyFound(found, keys.key(index), tokens?[index]))
+            }
+        }
+        cache.counters.add(.peerHits, UInt64(hits))
+        cache.counters.add(.missedUntold, UInt64(misses))
+        // The owner had no time to load the rest, or the answer no room for it. Few keys are asked for alone.
+        let left = batch.indices.count - hits - misses
+        guard left > LoadPace.widthMax, hits + misses > 0, !isUnloaded else { return }
+        questions.indices += batch.indices.filter { if case .open = answers[$0] { true } else { false } }
+    }
+}

@@ -1,0 +1,178 @@
+/// Many writes at once: one request to each owner, and those alone that it leaves.
+extension UntypedCache {
+    package struct Pair: Sendable {
+        package let key: HashedKey
+        /// Nil: the key is removed.
+        package let value: ByteBuffer?
+
+        package init(key: HashedKey, value: ByteBuffer?) { (self.key, self.value) = (key, value) }
+
+        package var byteCount: Int { key.bytes.count + (value?.readableBytes ?? 0) }
+    }
+
+    /// - Parameters:
+    ///   - pairs: values only, or removals only.
+    ///   - jitter: shortens the time to live of each.
+    ///   - start: The monotonic time at which the call began.
+    /// - Throws: the first error; others may have been written.
+    package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
+        let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
+        do {
+            _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter, until: deadline) }
+        } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
+    }
+
+    /// The same, and a pair that cannot be written leaves the others.
+    /// - Returns: the errors, in the order of the pairs.
+    package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
+        let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, .none, until: deadline)
+        return await withTaskGroup(of: (Int, (any Error)?).self) { group in
+            for one in left {
+                group.addTask {
+                    do { try await self.write(pairs[one.index], ttl: ttl, .none, until: deadline) } catch {
+                        return (one.index, self.failed(one.mayBeWritten ? KeyClient.unsure(error) : error))
+                    }
+                    return (one.index, nil)
+                }
+            }
+            var errors = [(any Error)?](repeating: nil, count: pairs.count)
+            for await (index, error) in group { errors[index] = error }
+            return errors
+        }
+    }
+
+    /// A pair that is to be written alone.
+    private struct Left: Sendable {
+        let index: Int
+        /// It was in a request that has not been answered.
+        var mayBeWritten = false
+
+        init(_ index: Int) { self.index = index }
+    }
+
+    private func deadline(of pairs: [Pair], since start: Int64) -> Int64 {
+        cluster.batchDeadline(keyCount: pairs.count, byteCount: pairs.reduce(0) { $0 + $1.byteCount }, since: start)
+    }
+
+    private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async throws {
+        let life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: cluster.clock.reading()) }
+        try await Deadline.limit(to: deadline) {
+            if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
+        }
+    }
+
+    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [Left] {
+        let isSimple = votes == nil && options.ackedBy == 1 && backingStore == nil && !types.isVersioned && pairs.count > 1
+        guard isSimple else { return pairs.indices.map(Left.init) }
+        let routing = cluster.routing
+        var shares: [(owner: PeerID, indices: [Int])] = [], left: [Left] = [], own: [Int] = []
+        for (index, pair) in pairs.enumerated() {
+            guard let owner = routing.owner(pair.key.hash), pair.byteCount < min(WireLimits.chunkBytes / 4, cluster.valueBytesMax) else {
+                left.append(Left(index))
+                continue
+            }
+            if owner == routing.me {
+                own.append(index)
+            } else if let place = shares.firstIndex(where: { $0.owner == owner }) {
+                shares[place].indices.append(index)
+            } else {
+                shares.append((owner, [index]))
+            }
+        }
+        let patience = Patience(cluster.makeDeadline(at: deadline))
+        return await withTaskGroup(of: [Left].self) { group in
+            for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, patience) } }
+            left += await storeMany(own, of: pairs, ttl: ttl, jitter)
+            for await more in group { left += more }
+            return left
+        }
+    }
+
+    /// Bytes of values and keys whose copies may be under way at a time: connections drop copies that wait for too long a queue.
+    private static let copiedBytes = 512 * 1024
+
+    /// Writes of keys that this peer owns. The copies are only sent; then each holder is asked once, and its answer comes when it has them.
+    private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
+        var holders: [PeerID] = [], byteCount = 0, left: [Left] = []
+        for (place, index) in indices.enumerated() {
+            if byteCount > Self.copiedBytes {
+                // Single writes wait for their copies, too.
+                guard await haveCopies(holders), !Task.isCancelled else { return left + indices[place...].map(Left.init) }
+                (holders, byteCount) = ([], 0)
+            }
+            let key = pairs[index].key, mark = pendingRemovals.mark
+            byteCount += pairs[index].byteCount
+            let life = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
+            let content = pairs[index].value.map { Content.value($0, ttl: life, isFill: false) } ?? .tombstone()
+            let stored = owner.writeNow(KeyOwner.Write(content: content), to: key)
+            guard stored.status == .ok || stored.status == .superseded else {
+                left.append(Left(index))
+                continue
+            }
+            // A copy may have been dropped, and this peer may be cut off before the replica has been repaired.
+            if !stored.others.isEmpty { writes.journal.note(key, of: self, stored.stamp, at: cluster.me) }
+            for holder in stored.others where !holders.contains(holder) { holders.append(holder) }
+            pendingRemovals.forget(key, of: self, upTo: mark)
+            counters.add(content.isRemoval ? .removes : .sets)
+        }
+        _ = await haveCopies(holders)
+        return left
+    }
+
+    /// Waits until holders have the copies that were sent to them. False: one does not answer soon. It gets them later, as in a write of one key.
+    private func haveCopies(_ holders: [PeerID]) async -> Bool {
+        await withTaskGroup(of: Bool.self) { [cluster] group in
+            for holder in holders {
+                group.addTask { await cluster.call(holder, Message(.readClock), patience: Patience(.milliseconds(250))).status != nil }
+            }
+            return await group.reduce(true) { $0 && $1 }
+        }
+    }
+
+    /// Writes of keys that another peer owns, in one request after another: sent all at once they would fill the connection's queue.
+    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ patience: Patience) async
+        -> [Left]
+    {
+        let isRemoval = pairs[0].value == nil
+        var rest = indices[...], left: [Left] = []
+        while !rest.isEmpty {
+            if replicator.lease.isCutOff(from: owner) { return left + rest.map(Left.init) }
+            var bytes: [UInt8] = [], count = 0
+            for index in rest.prefix(WireLimits.keysMax) {
+                let pair = pairs[index]
+                guard bytes.count + pair.byteCount < WireLimits.chunkBytes / 2 else { break }
+                pair.key.withView { key in
+                    (pair.value ?? ByteBuffer()).withUnsafeReadableBytes { WirePairs.append(key.bytes, $0, to: &bytes) }
+                }
+                dropNear(pair.key, below: nil)
+                count += 1
+            }
+            let mark = pendingRemovals.mark
+            let response = await writes.fence.attempt(at: cluster.clock) { begun, fence in
+                let request = Request.writeMany(begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
+                return await cluster.call(owner, message(request, body: bytes), patience: patience)
+            }
+            guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
+                var unwritten = rest.map(Left.init)
+                if case .unanswered(let failure) = response, [.closed, .timedOut].contains(failure) {
+                    for place in 0..<count { unwritten[place].mayBeWritten = true }
+                }
+                return left + unwritten
+            }
+            for (index, isLeft) in zip(rest, skipped.readableBytesView) {
+                guard isLeft == 0 else {
+                    left.append(Left(index))
+                    continue
+                }
+                let key = pairs[index].key
+                // The stamp is at or below that of the write, and above all that was there before.
+                FastCache(cache: self).acknowledged(key, firstStamp, by: owner)
+                dropNear(key, below: nil)
+                pendingRemovals.forget(key, of: self, upTo: mark)
+                counters.add(isRemoval ? .removes : .sets)
+            }
+            rest = rest.dropFirst(count)
+        }
+        return left
+    }
+}

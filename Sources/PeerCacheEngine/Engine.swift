@@ -1,0 +1,114 @@
+/// Creates the parts of a peer's engine, connects them, and drives their periodic work.
+///
+/// Only `CachePeer` has a reference to this. Every part gets the other parts that it needs in its initialiser.
+package final class Engine: Sendable {
+    package let cluster: Cluster
+    package let store: ByteStore
+    package let caches = CacheRegistry()
+    package let plugins = Plugins()
+    package let coherence: NearCoherence
+    package let replicator: Replicator
+    package let writes: WriteTracking
+    package let pendingRemovals: PendingRemovals
+    package let links: CacheLinks
+    package let updater: PlacementUpdater
+    package let callers: RemoteCallers
+    /// Run the loaders of single keys and the calls of batch loaders. A loader that ignores cancellation counts until it ends.
+    package let loaders: TaskOwner, batches: TaskOwner
+    package let hotKeys = HotKeys()
+    private let tagForwarder: TagRemovalForwarder
+    private let lostOwners = LostOwners()
+    private let loadsMax: Int
+
+    /// - Parameter memoryBytes: The peer's whole budget, of which the near cache and the queues get fixed shares.
+    package init(
+        cluster: Cluster, store: ByteStore, memoryBytes: Int, loadsMax: Int, isolationTimeout: Duration, replica: ReplicaConfiguration,
+        gossip: GossipConfiguration
+    ) {
+        (self.cluster, self.store, self.loadsMax) = (cluster, store, loadsMax)
+        (loaders, batches) = (TaskOwner(countMax: loadsMax), TaskOwner(countMax: loadsMax))
+        // The two share an eighth. An entry of 32 bytes among the sharers stands for a near-cache entry of some hundred at another peer.
+        let sharerBytes = memoryBytes / 64, nearBytes = memoryBytes / 8 - sharerBytes
+        let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
+        coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)
+        // The failure detector suspects a member for at least the lease's duration before it declares the member dead.
+        let lease = LeaseKeeper(
+            cluster: cluster, duration: gossip.period * gossip.suspicionFactor, writeDuration: gossip.rejectionSpan,
+            isolationTimeout: isolationTimeout)
+        replicator = Replicator(cluster: cluster, store: store, caches: caches, lease: lease, coherence: coherence, configuration: replica)
+        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memoryBytes / 16)
+        let copies = CopyTracker(cluster: cluster, replicator: replicator)
+        let journal = WriteJournal(
+            cluster: cluster, lease: lease, copies: copies, pendingRemovals: pendingRemovals, bytesMax: memoryBytes / 64)
+        writes = WriteTracking(copies: copies, journal: journal, gate: PlacementGate(clock: cluster.clock, caches: caches))
+        links = CacheLinks(caches: caches, pendingRemovals: pendingRemovals)
+        tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
+        callers = RemoteCallers(cluster: cluster, caches: caches)
+        updater = PlacementUpdater(
+            cluster: cluster, caches: caches, replicator: replicator, coherence: coherence, writes: writes,
+            pendingRemovals: pendingRemovals,
+            lostOwners: lostOwners, plugins: plugins)
+    }
+
+    package func makeCache(_ definition: CacheDefinition) -> UntypedCache {
+        UntypedCache(
+            definition, cluster: cluster, store: store, coherence: coherence, replicator: replicator, writes: writes,
+            pendingRemovals: pendingRemovals, links: links, tagForwarder: tagForwarder, loaders: loaders, loadsMax: loadsMax,
+            hotKeys: hotKeys,
+            lostOwners: lostOwners)
+    }
+
+    package func makeRequestHandler() -> any PeerRequestHandler {
+        let removals = RemovalServer(cluster: cluster, store: store, caches: caches, callers: callers, tagForwarder: tagForwarder)
+        return MessageDecoder(
+            RequestServer(
+                cluster: cluster, caches: caches, callers: callers, replicator: replicator, copies: writes.copies, coherence: coherence,
+                removals: removals, plugins: plugins))
+    }
+
+    /// Does the periodic work. Call it every 100 ms.
+    package func tick() {
+        coherence.tick()
+        writes.copies.tick()
+        replicator.sendRecentReads()
+        writes.journal.tick()
+        links.activateLinks()
+        tagForwarder.tick()
+        tickLocally()
+    }
+
+    /// Does the periodic work that needs no other peer.
+    package func tickLocally() {
+        let now = cluster.clock.tick()
+        _ = store.expire(now: now, entriesMax: 100_000)
+        _ = store.sweep(now: now, bytesMax: 32 << 20)
+        store.sweepRemovedTags(workMax: 500_000)
+        _ = coherence.near.sweep(nowMilliseconds: ClusterClock.monotonicMilliseconds, entriesMax: 20_000)
+
+        pendingRemovals.tick()
+        plugins.send(.tick)
+        for cache in caches.inUse { cache.tick() }
+    }
+
+    /// Cancels all background tasks, and starts no further ones.
+    package func cancelTasks() {
+        for tasks in [loaders, batches, callers.batchAnswers, cluster.tasks] { tasks.stop() }
+        cluster.changes.notify()
+    }
+
+    /// Stops for good, and fails the operations that are still waiting.
+    package func stop() {
+        cluster.life.enter(.stopped)
+        cancelTasks()
+        plugins.send(.stopped)
+        for cache in caches.inUse { cache.stop() }
+    }
+}
+
+/// The parts that keep acknowledged writes safe while owners change or fail.
+package struct WriteTracking: Sendable {
+    package let copies: CopyTracker
+    package let journal: WriteJournal
+    package let gate: PlacementGate
+    let fence = WriteFence()
+}

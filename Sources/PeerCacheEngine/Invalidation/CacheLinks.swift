@@ -1,0 +1,74 @@
+/// The pairs of caches of which one replaces the other (`CacheOptions.replaces`). An invalidation of either cache also applies to the other.
+///
+/// A peer learns a link from its own registration or from another peer's `introduce` request. That is how an instance that was built before
+/// the new cache existed comes to invalidate it.
+package final class CacheLinks: Sendable {
+    private struct Link {
+        let replacedName: String
+        /// Whether this peer has known both caches at once, so that invalidations reach both.
+        var isActive = false
+    }
+
+    private struct State {
+        /// The links by the name of the new cache. Only known caches have one, which bounds the table.
+        var links: [String: Link] = [:]
+        /// The caches in which this process has invalidated anything.
+        var invalidated: Set<CacheIndex> = []
+    }
+
+    private let state = Lock(State())
+    private let caches: CacheRegistry
+    private let pendingRemovals: PendingRemovals
+
+    init(caches: CacheRegistry, pendingRemovals: PendingRemovals) {
+        (self.caches, self.pendingRemovals) = (caches, pendingRemovals)
+    }
+
+    package func add(_ name: String, replaces replacedName: String) {
+        state.withLock { if $0.links[name]?.replacedName != replacedName { $0.links[name] = Link(replacedName: replacedName) } }
+    }
+
+    package func nameReplaced(by name: String) -> String? { state.withLock { $0.links[name]?.replacedName } }
+
+    /// Returns the other caches that an invalidation of `cache` must reach.
+    func beginInvalidation(of cache: UntypedCache) -> [UntypedCache] {
+        activateLinks()
+        let names = state.withLock { state -> [String] in
+            state.invalidated.insert(cache.index)
+            return state.links.filter(\.value.isActive).compactMap { name, link in
+                name == cache.name ? link.replacedName : link.replacedName == cache.name ? name : nil
+            }
+        }
+        return names.compactMap { caches[$0] }
+    }
+
+    /// Activates the links whose two caches are both known. Called every 100 ms, and before each invalidation.
+    ///
+    /// The earlier invalidations of this process have not reached the other cache of such a link, so that cache is emptied once.
+    func activateLinks() {
+        for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
+            guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil
+            else { continue }
+            let invalidated = state.withLock { state -> Set<CacheIndex> in
+                guard state.links[name]?.isActive == false else { return [] }
+                state.links[name]?.isActive = true
+                return state.invalidated
+            }
+            if invalidated.contains(old.index) { pendingRemovals.remember(.cache(new.index)) }
+            if invalidated.contains(new.index) { pendingRemovals.remember(.cache(old.index)) }
+        }
+    }
+}
+
+extension UntypedCache {
+    /// Runs an invalidation on this cache and, concurrently, on the caches that are linked to it.
+    /// - Throws: The first error, after the invalidation has ended for all caches.
+    package func invalidateWithLinkedCaches(_ invalidate: @escaping @Sendable (UntypedCache) async throws -> Void) async throws {
+        let linked = failure == nil ? links.beginInvalidation(of: self) : []
+        if linked.isEmpty { return try await invalidate(self) }
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for cache in [self] + linked { group.addTask { try await invalidate(cache) } }
+            try await group.waitForAll()
+        }
+    }
+}

@@ -1,0 +1,113 @@
+/// A removal that every member must acknowledge, such as `removeAll()` or `removeAll(tagged:)`.
+///
+/// The first round reads the clocks of all members, so that the removal's stamp is above every earlier write. The second round sends the
+/// removal, and is repeated as ``RemovalRounds`` decides. All rounds and retries share one deadline.
+struct ClusterRemoval: Sendable {
+    /// One attempt to reach all members.
+    struct Attempt: Sendable {
+        let stamp: Stamp
+        /// The digest of the caller's placement.
+        let placement: UInt64
+        /// The members other than the caller.
+        let members: [MemberRecord]
+        /// In monotonic nanoseconds.
+        let deadline: Int64
+
+        /// Sends one request of this attempt, and returns whether the member acknowledged it before the deadline.
+        func send(_ message: Message, to member: PeerID, in cluster: Cluster) async -> Bool {
+            let timeLeft = deadline - ClusterClock.monotonicNanoseconds
+            guard timeLeft > 0 else { return false }
+            return await cluster.isAcknowledged(message, by: member, within: Patience(.nanoseconds(timeLeft)))
+        }
+    }
+
+    private static let retryIntervalNanoseconds: Int64 = 20_000_000
+
+    /// The cache's own cluster, or that of another region.
+    let cluster: Cluster
+    let cache: UntypedCache
+    /// In monotonic nanoseconds.
+    let deadline: Int64
+    let applyLocally: @Sendable (Attempt) async -> Void
+    /// Sends the removal to one member, and returns whether the member acknowledged it.
+    let send: @Sendable (Attempt, MemberRecord) async -> Bool
+
+    /// Runs the removal and returns its stamp.
+    /// - Parameter earlier: The stamp of a completed run that is to be sent again.
+    /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
+    func run(repeating earlier: Stamp? = nil) async throws -> Stamp {
+        if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).nobodyOwns }
+        var hasAllClocks = true
+        if earlier == nil { hasAllClocks = await readClocks() }
+        var rounds = RemovalRounds(stamp: earlier ?? cluster.mint(above: .zero), hasAllClocks: hasAllClocks)
+        while true {
+            let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)
+            if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) { await applyLocally(attempt) }
+            let remaining = attempt.members.filter { rounds.isWaiting(for: $0.id) }
+            for member in await Self.ask(remaining, { await send(attempt, $0) }) { rounds.acknowledge(by: member) }
+            switch rounds.end(placement: cluster.routing.digest, mint: { cluster.mint(above: .zero) }) {
+            case .done: return rounds.stamp
+            case .restamped: continue
+            case .retry: break
+            }
+            try Task.checkCancellation()
+            let retryAt = ClusterClock.monotonicNanoseconds &+ Self.retryIntervalNanoseconds
+            guard retryAt < deadline else {
+                throw EngineError(
+                    .indeterminate,
+                    "cache \"\(cache.name)\": not every member acknowledged the removal within requestTimeout. Retry the call.")
+            }
+            _ = await cluster.table.waitForChange(of: attempt.placement, deadlineNanoseconds: retryAt)
+        }
+    }
+
+    /// Returns whether all members answered. It takes at most half of the time, so that the responsive members still get the removal.
+    private func readClocks() async -> Bool {
+        let now = ClusterClock.monotonicNanoseconds, attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
+        let answered = await Self.ask(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
+        return answered.count == attempt.members.count
+    }
+
+    private func makeAttempt(stamp: Stamp, deadline: Int64) -> Attempt {
+        let routing = cluster.routing
+        let members = routing.view?.members.filter { $0.status.isPlaced && $0.record.id != routing.me } ?? []
+        return Attempt(stamp: stamp, placement: routing.digest, members: members.map(\.record), deadline: deadline)
+    }
+
+    /// Asks the members concurrently, and returns those for which the request succeeded.
+    private static func ask(_ members: [MemberRecord], _ request: @escaping @Sendable (MemberRecord) async -> Bool) async -> [PeerID] {
+        await withTaskGroup(of: PeerID?.self) { group in
+            for member in members { group.addTask { await request(member) ? member.id : nil } }
+            var succeeded: [PeerID] = []
+            for await id in group { if let id { succeeded.append(id) } }
+            return succeeded
+        }
+    }
+}
+
+extension UntypedCache {
+    /// Empties the cache on all members, and then tells the other regions.
+    /// - Parameter deadline: In monotonic nanoseconds. The default is one request timeout from now.
+    package func removeAll(until deadline: Int64? = nil) async throws {
+        let removal = ClusterRemoval(cluster: cluster, cache: self, deadline: deadline ?? cluster.removalDeadline) { attempt in
+            self.clearHere(upTo: attempt.stamp)
+            await self.clearBackingStore(upTo: attempt.stamp)
+        } send: { attempt, member in
+            await attempt.send(
+                self.message(.clear(upTo: attempt.stamp, RemovalScope(placement: attempt.placement))), to: member.id, in: self.cluster)
+        }
+        let stamp = try await removal.run()
+        for observer in observers { observer.removed(tags: nil, from: self, upTo: stamp, isRelayed: false) }
+    }
+
+    /// Entries and near copies at or below the stamp are misses from now on; loads with a lease below it are not stored.
+    func clearHere(upTo stamp: Stamp) {
+        store.raiseCacheFloor(index, to: stamp)
+        near.raiseCacheFloor(index.value, to: stamp)
+    }
+
+    package func clearBackingStore(upTo stamp: Stamp) async {
+        guard let backingStore else { return }
+        await withCheckedContinuation { continuation in backingStore.clear(index, upTo: stamp) { continuation.resume() } }
+    }
+}

@@ -1,0 +1,49 @@
+/// The keys that this process has invalidated most recently, with the stamps of their removals.
+///
+/// The key's owner rejects stale values by itself. This table covers the reads that the owner does not answer: those that share a local load,
+/// and those that reach a replica which has not received the removal. It has a fixed size, and a key replaces an earlier one in the same slot.
+package final class RecentInvalidations: Sendable {
+    package struct Entry: Sendable {
+        package var stamp = Stamp.zero
+        /// The digest of the placement under which the key was invalidated.
+        package var placement: UInt64 = 0
+    }
+
+    private final class Hashes: @unchecked Sendable {  // unchecked: the pointer never changes, and the words are atomic
+        let words = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: RecentInvalidations.slotCount)
+
+        init() { for slot in 0..<RecentInvalidations.slotCount { (words + slot).initialize(to: Atomic(0)) } }
+
+        deinit { words.deallocate() }
+    }
+
+    private static let slotCount = 1024
+
+    /// The key hash in each slot. It is written under the lock, and lets a read of any other key skip the lock.
+    private let hashes = Hashes()
+    private let entries = Lock([Entry](repeating: Entry(), count: RecentInvalidations.slotCount))
+
+    package func record(_ hash: UInt64, _ entry: Entry) {
+        let slot = Self.slot(hash)
+        entries.withLock { entries in
+            // The stamp of a slot never decreases, because `loadFence` must cover the keys that were replaced.
+            guard entry.stamp > entries[slot].stamp else { return }
+            entries[slot] = entry
+            hashes.words[slot].store(hash, ordering: .releasing)
+        }
+    }
+
+    /// The latest invalidation of a key, if the table still has it.
+    package func entry(for hash: UInt64) -> Entry? {
+        let slot = Self.slot(hash)
+        guard hashes.words[slot].load(ordering: .acquiring) == hash else { return nil }
+        return entries.withLock { hashes.words[slot].load(ordering: .relaxed) == hash ? $0[slot] : nil }
+    }
+
+    /// A stamp at or above every invalidation of the key. A local load that began before it must not be shared.
+    func loadFence(for hash: UInt64) -> Stamp { entries.withLock { $0[Self.slot(hash)].stamp } }
+
+    package func removeAll() { entries.withLock { $0 = [Entry](repeating: Entry(), count: Self.slotCount) } }
+
+    private static func slot(_ hash: UInt64) -> Int { Int(truncatingIfNeeded: hash) & (slotCount - 1) }
+}

@@ -1,0 +1,45 @@
+/// Hashes the names of tags under a cache's secret, so all peers get the same hashes and outsiders cannot choose names that collide.
+package struct TagNames: Sendable {
+    package let cache: String
+    package let secret: HashSecret
+
+    package func hash(_ name: String) -> HashedTag {
+        var name = name
+        return name.withUTF8 { HashedTag(rawValue: secret.hash(UnsafeRawBufferPointer($0))) }
+    }
+
+    /// Returns ``ValueTags/tooMany`` if there are more than ``ValueTags/countMax`` distinct names.
+    package func tags(_ names: [String]) -> ValueTags { names.isEmpty ? .empty : ValueTags(names.map(hash)) }
+
+    package init(cache: String, secret: HashSecret) { (self.cache, self.secret) = (cache, secret) }
+}
+
+extension UntypedCache {
+    package var tagNames: TagNames { TagNames(cache: name, secret: secret) }
+
+    /// Returns the tags of a value that the application writes, or throws if the cluster cannot store them.
+    package func tagsToWrite(_ names: [String]) throws -> ValueTags {
+        let tags = tagNames.tags(names)
+        guard tags != .tooMany else {
+            throw EngineError(
+                .invalidConfiguration,
+                "cache \"\(name)\": the value has \(Set(names).count) tags, and the limit is \(ValueTags.countMax). Replace some with a common tag."
+            )
+        }
+        guard names.count <= LegacyTags.countMax || LegacyTags.fit(tags) || !cluster.hasLegacyTagMembers else {
+            throw EngineError(
+                .incompatibleCache,
+                "cache \"\(name)\": the value has \(tags.count) tags, and a peer with an older version of PeerCache supports only "
+                    + "\(LegacyTags.countMax). Upgrade all peers first.")
+        }
+        return tags
+    }
+
+    /// Logs once for each cache that a loader has returned too many tags.
+    func warnOfTooManyTags() {
+        guard !hasWarnedOfTags.exchange(true, ordering: .relaxed) else { return }
+        cluster.logger.warning(
+            "A loaded value has too many tags and was not stored. Replace some of its tags with a common tag.",
+            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "the limit is \(ValueTags.countMax) tags"])
+    }
+}

@@ -1,0 +1,134 @@
+/// Brings tag removals to the peers that the caller of a removal does not contact: those that are joining, leaving or believed dead.
+///
+/// A new connection starts with the recent records of the ``TagRemovalLog``. After that, every removal that is not addressed to the peer is
+/// forwarded to it. Messages on a connection keep their order, so a peer knows all removals of another peer before it takes over a slot from
+/// it. The handoff of slots therefore does not have to deal with tags.
+final class TagRemovalForwarder: Sendable {
+    /// A legacy peer needs one request for each record, so it only gets this many of the latest ones for each cache.
+    private static let legacyCatchUpMax = 1024
+
+    private struct Link {
+        let connection: PeerConnection
+        /// The connection's queue was full, so the catch-up must be repeated.
+        var needsCatchUp = false
+    }
+
+    /// A member that was declared dead and has not caught up since.
+    private struct Absence {
+        /// The lowest clock of a removal that may have completed without the member.
+        let since: UInt64
+        /// By cache, the highest clock of a removal that the member has missed.
+        var missedThrough: [CacheIndex: UInt64] = [:]
+        /// By cache, the highest clock of a removal that the member has missed and whose record has been discarded.
+        var discardedThrough: [CacheIndex: UInt64] = [:]
+    }
+
+    private struct State {
+        var links: [ConnectionID: Link] = [:]
+        var absences: [PeerID: Absence] = [:]
+    }
+
+    private let state = Lock(State())
+    private let cluster: Cluster
+    private let store: ByteStore
+    private let caches: CacheRegistry
+
+    init(cluster: Cluster, store: ByteStore, caches: CacheRegistry) { (self.cluster, self.store, self.caches) = (cluster, store, caches) }
+
+    /// Starts forwarding to a connection. Repeated calls for the same connection have no effect.
+    func opened(_ connection: PeerConnection) {
+        guard connection.role == .peer, !cluster.isObserver else { return }
+        // The link is added before the log is read, so that a concurrent removal is sent in at least one of the two ways.
+        let isNew = state.withLock { state in
+            guard state.links[connection.id] == nil else { return false }
+            state.links[connection.id] = Link(connection: connection)
+            return true
+        }
+        if isNew { catchUp(connection) }
+    }
+
+    func closed(_ connection: PeerConnection) { state.withLock { $0.links[connection.id] = nil } }
+
+    /// Sends records that this peer has just applied to the connected peers whose origin tags are not among `recipients`.
+    func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
+        let recipients = Set(recipients), log = store.tagLog, latest = records.lazy.map(\.clock).max() ?? 0
+        // Only removals that leave a member out count against it. Otherwise a returning peer whose log overflows while it catches up would
+        // make the rest of the cluster drop its values.
+        state.withLock { state in
+            for (id, var absence) in state.absences where !recipients.contains(id.originTag) {
+                absence.missedThrough[cache.index] = max(absence.missedThrough[cache.index] ?? 0, latest)
+                // All caches share the log, so this removal may have caused records of any cache to be discarded.
+                for (index, missed) in absence.missedThrough {
+                    let discarded = log.discardedClock(in: index)
+                    if discarded > absence.since { absence.discardedThrough[index] = min(discarded, missed) }
+                }
+                state.absences[id] = absence
+            }
+        }
+        forward(records, of: cache) { !recipients.contains($0.peer.originTag) }
+    }
+
+    /// Sends records to the connected peers that satisfy the predicate.
+    func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, to isTarget: (PeerConnection) -> Bool) {
+        for connection in state.withLock({ $0.links.values.map(\.connection) }) where isTarget(connection) {
+            if !post(records, of: cache, to: connection) { retryLater(connection) }
+        }
+    }
+
+    /// Notes which members are dead, and repeats the catch-ups that failed. Called every 100 ms.
+    func tick() {
+        guard let view = cluster.routing.view else { return }
+        let behind = state.withLock { state in
+            for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
+                // A removal is stamped up to one request timeout before it completes.
+                let since = Self.clock(member.since, minusMilliseconds: UInt64(Patience.milliseconds(of: cluster.callTimeout)))
+                state.absences[member.record.id] = Absence(since: since)
+            }
+            if !state.absences.isEmpty {
+                let upToDate = Set(state.links.values.filter { !$0.needsCatchUp }.map(\.connection.peer))
+                state.absences = state.absences.filter { id, _ in
+                    view.member(id).map { $0.status == .dead || !upToDate.contains(id) } ?? false
+                }
+            }
+            let behind = state.links.values.filter(\.needsCatchUp).map(\.connection)
+            for connection in behind { state.links[connection.id]?.needsCatchUp = false }
+            return behind
+        }
+        for connection in behind { catchUp(connection) }
+    }
+
+    /// Sends the records that the other peer may have missed.
+    private func catchUp(_ connection: PeerConnection) {
+        let absence = state.withLock { $0.absences[connection.peer] }, isLegacy = connection.record.hasLegacyTags
+        if isLegacy, absence == nil { return }
+        // Removals from before the peer's start protect it from stale values of a third peer, for as long as tombstones do.
+        let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
+        let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
+        for cache in caches.all {
+            var records = recordsByCache[cache.index] ?? []
+            if isLegacy {
+                records = Array(records.sorted { $0.clock < $1.clock }.suffix(Self.legacyCatchUpMax))
+            } else if let discarded = absence?.discardedThrough[cache.index] {
+                records.append(TagRemovalRecord(tag: .wildcard, clock: discarded))
+            }
+            guard post(records, of: cache, to: connection) else { return retryLater(connection) }
+        }
+    }
+
+    private func retryLater(_ connection: PeerConnection) { state.withLock { $0.links[connection.id]?.needsCatchUp = true } }
+
+    /// Queues records without waiting for an answer. Returns false if the connection's queue is full.
+    private func post(_ records: [TagRemovalRecord], of cache: UntypedCache, to connection: PeerConnection) -> Bool {
+        guard connection.record.hasLegacyTags else {
+            return records.batches(of: WireTagRemovals.countMax).allSatisfy { batch in
+                connection.post(cache.message(.removeTags(RemovalScope()), body: WireTagRemovals(records: Array(batch)).bytes))
+            }
+        }
+        return records.allSatisfy { record in
+            let tags = ValueTags(CollectionOfOne(record.tag))
+            return connection.post(cache.message(.removeLegacyTags(tags, upTo: Stamp(clock: record.clock, origin: 0), RemovalScope())))
+        }
+    }
+
+    private static func clock(_ clock: UInt64, minusMilliseconds milliseconds: UInt64) -> UInt64 { clock - min(clock, milliseconds << 16) }
+}

@@ -1,0 +1,98 @@
+/// Removals that never fail. If one is not acknowledged, it is handed to ``PendingRemovals``, which retries it.
+extension UntypedCache {
+    /// Removes a key, now or as soon as its owner can be reached.
+    /// - Parameter deadline: In monotonic nanoseconds. After it, the removal is only queued.
+    package func invalidate(_ bytes: [UInt8], until deadline: Int64 = .max) async {
+        let began = ClusterClock.monotonicNanoseconds
+        defer { metrics.operations.record(.remove, since: began) }
+        // No value can be stored under a key that is too long.
+        guard failure == nil, bytes.count <= WireLimits.keyBytesMax else { return }
+        let key = key(bytes)
+        do {
+            guard began < deadline else { throw CancellationError() }
+            let deadline = min(deadline, try await prepare())
+            noteInvalidation(of: key, at: try await Deadline.limit(to: deadline) { try await remove(key).stamp })
+        } catch {
+            // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
+            pendingRemovals.remember(.key(HeldKey(key, of: self)))
+            let stamp = cluster.mint(above: .zero)
+            noteInvalidation(of: key, at: stamp)
+            dropNear(key, below: stamp)
+        }
+    }
+
+    /// Removes the values that have one of the tags, now or as soon as all members can be reached.
+    /// - Parameter deadline: In monotonic nanoseconds.
+    package func invalidate(tags: [HashedTag], until deadline: Int64) async {
+        guard failure == nil, !tags.isEmpty else { return }
+        _ = try? await prepare()
+        // A peer that has not joined its cluster yet does not know whom to tell.
+        if cluster.life.speaksAsOwner, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
+        // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.
+        pendingRemovals.remember(tags, in: index)
+        let clock = cluster.mint(above: .zero).clock
+        removeHere(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
+    }
+
+    func noteInvalidation(of key: HashedKey, at stamp: Stamp) {
+        pendingRemovals.recent.record(key.hash, .init(stamp: stamp, placement: cluster.routing.digest))
+    }
+}
+
+/// The invalidations of this process that had returned when a read began. The read must not return a value that one of them has removed.
+///
+/// The fence is taken before the read, because a pending invalidation may be acknowledged while a stale answer is still on its way.
+package struct InvalidationFence {
+    /// Values of the key with a lower stamp are stale.
+    fileprivate let keyStamp: Stamp
+    fileprivate let hasPendingTags: Bool
+}
+
+/// Keeps the reads of this process from returning values that it has invalidated.
+extension UntypedCache {
+    package func invalidationFence(for key: HashedKey) -> InvalidationFence {
+        let pending = pendingRemovals
+        return InvalidationFence(keyStamp: pending.recent.entry(for: key.hash)?.stamp ?? .zero, hasPendingTags: pending.hasTags(in: index))
+    }
+
+    /// Whether a value that a read has found was invalidated before the read began.
+    package func isInvalidated(_ found: Found, of key: HashedKey, by fence: InvalidationFence) -> Bool {
+        if found.stamp < fence.keyStamp { return true }
+        guard fence.hasPendingTags, found.source != .loaded else { return false }
+        // This peer has applied the removals itself, so its answers as the owner are current.
+        if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) { return false }
+        // A legacy owner does not report the tags of a value that it has just loaded.
+        if found.tags.isEmpty { return loader != nil && cluster.hasLegacyTagMembers }
+        // A removal that has left the queue in the meantime is in the log.
+        return pendingRemovals.covers(found.tags, in: index)
+            || store.tagLog.isRemoved(found.tags, in: index, clock: found.stamp.clock)
+    }
+
+    /// Describes a load in this process that a read may share only if it began after the invalidations that the read must see.
+    func localMiss(of key: HashedKey, _ loadKey: LoadKey, load: @escaping @Sendable (Stamp) async -> LoadResult) -> SingleFlight.Miss {
+        let keyFence = pendingRemovals.recent.loadFence(for: key.hash)
+        return missCheckingTags { [cluster] tagFence in
+            let fence = max(keyFence, tagFence)
+            return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: fence), guardStamp: fence, load: load)
+        }
+    }
+
+    /// Whether a pending invalidation forbids keeping a value in the near cache.
+    package func hasPendingInvalidation(of key: HashedKey, tags: ValueTags) -> Bool {
+        let pending = pendingRemovals
+        if pending.isIdle { return false }
+        return pending.covers(key, of: self) || pending.covers(tags, in: index) || pending.hasTags(in: index) && cluster.hasLegacyTagMembers
+    }
+
+    /// The indices of the keys that a batch read must leave to single reads, because its answers lack the stamps and tags to check them.
+    func indicesNeedingFence(in keys: KeyList) -> [Int] {
+        let pending = pendingRemovals, placement = cluster.routing.digest
+        if pending.hasTags(in: index) { return Array(0..<keys.count) }
+        return (0..<keys.count).filter { index in
+            if !pending.isIdle, pending.covers(keys.key(index), of: self) { return true }
+            // The owner that acknowledged the removal may have crashed before it had replicated it.
+            guard let recent = pending.recent.entry(for: keys.hashes[index]), recent.placement != placement else { return false }
+            return recent.stamp.milliseconds + ByteStore.tombstoneMilliseconds > cluster.milliseconds
+        }
+    }
+}

@@ -1,0 +1,96 @@
+/// Tag removal as the calling peer and its own store see it (`Protocol.md, "Tags"`).
+extension UntypedCache {
+    /// Removes the values that have one of the tags on all members, and then tells the other regions.
+    /// - Parameter deadline: In monotonic nanoseconds.
+    package func removeAll(tagged tags: [HashedTag], until deadline: Int64) async throws {
+        if tags.isEmpty { return }
+        let stamp = try await removeTags(tags, in: cluster, until: deadline)
+        for observer in observers { observer.removed(tags: tags, from: self, upTo: stamp, isRelayed: false) }
+    }
+
+    /// Applies removals to this peer's store, near cache and running loads.
+    func removeHere(_ records: [TagRemovalRecord]) {
+        store.removeTags(records, in: index)
+        // A legacy owner does not report the tags of every value, so any near-cache entry might have one of them.
+        if keepsNear, cluster.hasLegacyTagMembers { near.suspect(cache: index.value) }
+    }
+
+    /// Lets a reader share a running load although tags have been removed since the load began.
+    ///
+    /// The tags of a load are unknown until it ends. If the result turns out to have a tag that was removed before the reader joined, the
+    /// reader moves to a newer load. All such readers share that load, and none of them has to move twice.
+    ///
+    /// - Parameter makeMiss: Describes the load. Its argument is a stamp that a load must exceed to be shared.
+    func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
+        var miss = makeMiss(.zero)
+        let log = store.tagLog, latestRemoval = log.latestClock(in: index)
+        guard latestRemoval > 0 else { return miss }
+        miss.retryIfStale = { [index] loaded in
+            guard loaded.stamp.clock <= latestRemoval, log.mayBeRemoved(loaded.tags, in: index, loadedAt: loaded.stamp.clock) else {
+                return nil
+            }
+            return makeMiss(Stamp(clock: latestRemoval, origin: .max))
+        }
+        return miss
+    }
+
+    /// Removes tags on all members of a cluster, and returns the stamp of the removal.
+    /// - Parameters:
+    ///   - target: The cache's own cluster, or that of another region.
+    ///   - deadline: In monotonic nanoseconds.
+    package func removeTags(_ tags: [HashedTag], in target: Cluster, until deadline: Int64) async throws -> Stamp {
+        let isFromRegion = target !== cluster
+        let removal = ClusterRemoval(cluster: target, cache: self, deadline: deadline) { attempt in
+            if isFromRegion { return }
+            let records = attempt.records(for: tags[...])
+            self.removeHere(records)
+            self.tagForwarder.forward(records, of: self, except: attempt.recipients(caller: target.me))
+        } send: { attempt, member in
+            let scope = RemovalScope(placement: attempt.placement, isFromRegion: isFromRegion)
+            guard !member.hasLegacyTags else { return await self.sendLegacyRemoval(of: tags, scope, attempt, to: member.id, in: target) }
+            for batch in tags.batches(of: WireTagRemovals.countMax) {
+                let body = WireTagRemovals(records: attempt.records(for: batch), recipients: attempt.recipients(caller: target.me)).bytes
+                guard await attempt.send(self.message(.removeTags(scope), body: body), to: member.id, in: target) else { return false }
+            }
+            return true
+        }
+        let stamp = try await removal.run()
+        // An owner may have answered a read before it got the removal. Peers that do not know the tags of that answer clear their near
+        // cache when they get a removal, so they need a second one.
+        if target.hasLegacyTagMembers { _ = try await removal.run(repeating: stamp) }
+        return stamp
+    }
+
+    private static let legacyRequestsInFlightMax = 64
+
+    private func sendLegacyRemoval(
+        of tags: [HashedTag], _ scope: RemovalScope, _ attempt: ClusterRemoval.Attempt, to member: PeerID, in target: Cluster
+    ) async -> Bool {
+        for window in tags.batches(of: LegacyTags.countMax).batches(of: Self.legacyRequestsInFlightMax) {
+            let isAcknowledged = await withTaskGroup(of: Bool.self) { group in
+                for batch in window {
+                    let message = message(.removeLegacyTags(ValueTags(batch), upTo: attempt.stamp, scope))
+                    group.addTask { await attempt.send(message, to: member, in: target) }
+                }
+                return await group.allSatisfy { $0 }
+            }
+            guard isAcknowledged else { return false }
+        }
+        return true
+    }
+}
+
+extension ClusterRemoval.Attempt {
+    fileprivate func records(for tags: ArraySlice<HashedTag>) -> [TagRemovalRecord] {
+        tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
+    }
+
+    fileprivate func recipients(caller: PeerID) -> [UInt32] { [caller.originTag] + members.map(\.id.originTag) }
+}
+
+extension Array {
+    /// Splits the array into consecutive slices of at most `size` elements.
+    package func batches(of size: Int) -> [ArraySlice<Element>] {
+        stride(from: 0, to: count, by: size).map { self[$0..<Swift.min(count, $0 + size)] }
+    }
+}

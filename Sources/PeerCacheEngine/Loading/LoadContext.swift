@@ -1,0 +1,51 @@
+/// Marks the task of a running loader and the tasks that it starts, so that cache reads can tell that their result may be stored.
+///
+/// Such reads bypass the near cache. A near-cache entry can be stale for a few milliseconds after an invalidation, but a value built
+/// from it would stay stale until it expires. They also must not wait for a batch that waits for them: see ``NestedBatchRead``.
+package final class LoadContext: Sendable {
+    /// The number of nested loaders in this process that led to this one, including itself.
+    package let depth: Int
+    /// The batcher that called the loader, or nil if this is neither a batch loader nor a `getOrLoad` closure inside one.
+    package let batcher: ObjectIdentifier?
+    /// Nil unless this is a batch loader.
+    package let privateLoads: PrivateLoads?
+    private let hasEnded = Atomic(false)
+
+    @TaskLocal private static var inherited: LoadContext?
+    /// The number of loaders that run in this process. While it is zero, near-cache hits skip the task-local lookup.
+    private static let runningCount = Atomic(0)
+
+    package init(depth: Int = LoadContext.currentDepth + 1, batcher: ObjectIdentifier? = nil, privateLoads: PrivateLoads? = nil) {
+        self.depth = depth
+        self.batcher = batcher
+        self.privateLoads = privateLoads
+    }
+
+    /// The context of the loader that the current task works for. It is nil in a task that has outlived the loader that started it.
+    @inline(__always)
+    package static var current: LoadContext? {
+        guard runningCount.load(ordering: .relaxed) > 0, let context = inherited else { return nil }
+        return context.hasEnded.load(ordering: .relaxed) ? nil : context
+    }
+
+    package static var currentDepth: Int { current?.depth ?? 0 }
+
+    /// Runs a loader in this context, on the caller's actor. Each context is used for one call.
+    package func run<Result>(isolation: isolated (any Actor)? = #isolation, _ loader: () async throws -> Result) async rethrows -> Result {
+        Self.runningCount.add(1, ordering: .relaxed)
+        defer {
+            hasEnded.store(true, ordering: .relaxed)
+            Self.runningCount.subtract(1, ordering: .relaxed)
+        }
+        return try await Self.$inherited.withValue(self) {
+            _ = isolation  // A closure is only isolated to the actor if it captures the parameter.
+            return try await loader()
+        }
+    }
+}
+
+extension NearReader {
+    /// Whether the current task works for a loader, and so must not read near-cache entries.
+    @usableFromInline
+    package static var isBypassed: Bool { LoadContext.current != nil }
+}

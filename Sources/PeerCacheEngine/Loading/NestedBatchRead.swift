@@ -1,0 +1,121 @@
+/// A loader's read of a cache that has a batch loader.
+///
+/// All keys of a batch wait for the same call of the loader. If that call reads one of them, or a key whose batch reads one of them, it
+/// waits for itself, although no key depends on itself. To break such a cycle, the read loads the key privately: in another call of the
+/// batch loader, whose result is neither stored nor shared with other batches.
+///
+/// A cycle of batches within this process is detected at once. A cycle through another peer or another cache cannot be seen from here,
+/// so the private load starts after a delay and races the ordinary read.
+struct NestedBatchRead: Sendable {
+    private let cache: UntypedCache
+    private let loader: ErasedLoader
+    private let batcher: any KeyBatcher
+    /// Whether the reader is this cache's own batch loader.
+    private let isRecursive: Bool
+    /// Nil unless the reader is this cache's own batch loader.
+    private let privateLoads: PrivateLoads?
+
+    /// Private loads stop at this depth, so that a key that really depends on itself ends with `.loadTimedOut`. The size of the largest
+    /// running batch is added, because its keys may form one chain.
+    private static let depthMax = 32
+    /// How long a batch loader waits for its own cache's keys on other peers before it also loads them itself.
+    private static let remoteDelay = Duration.milliseconds(100)
+
+    /// Returns nil unless the cache has a batch loader and the current task works for a loader.
+    init?(_ cache: UntypedCache) {
+        guard let context = LoadContext.current, let loader = cache.loader, let batcher = loader.batcher,
+            context.depth < Self.depthMax || context.depth < Self.depthMax + batcher.largestRunningBatch
+        else { return nil }
+        (self.cache, self.loader, self.batcher) = (cache, loader, batcher)
+        isRecursive = context.batcher == ObjectIdentifier(batcher)
+        privateLoads = isRecursive ? context.privateLoads : nil
+    }
+
+    /// - Parameter callerCanLoad: whether the read is a `getOrLoad`, whose closure then takes the place of the private load.
+    func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+        if let outcome = privateLoads?.outcome(of: key.bytes) { return outcome }
+        if isRecursive, batcher.isLoading(key.bytes) { return try await readPrivately(key, callerCanLoad: callerCanLoad) }
+        return try await race(after: delay(for: [key.hash])) {
+            try await cache.sharedOutcome(key, offers: callerCanLoad)
+        } against: {
+            try await readPrivately(key, callerCanLoad: callerCanLoad)
+        } discard: {
+            if case .lease(let lease) = $0 { _ = await cache.end(lease, of: key, .gone) }
+        }
+    }
+
+    /// Only the keys of other peers race a private load here. Missing keys that this peer owns pass through ``read(_:callerCanLoad:)``,
+    /// and loading them in both places would double the loader's calls at each level of nesting.
+    func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
+        let routing = cache.cluster.routing, indices = 0..<keys.count
+        let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
+        if remote.isEmpty || cache.scheme != nil { return try await cache.consistency.readMany(keys) }
+        let remoteKeys = select(remote, of: keys)
+        async let remoteAnswers = readRemote(remoteKeys)
+        var answers = [ManyAnswer](repeating: .open, count: keys.count)
+        for (index, answer) in zip(own, try await cache.consistency.readMany(select(own, of: keys))) { answers[index] = answer }
+        for (index, answer) in zip(remote, try await remoteAnswers) { answers[index] = answer }
+        return answers
+    }
+
+    private func select(_ indices: [Int], of keys: KeyList) -> KeyList {
+        var selected = KeyList(count: indices.count, cache.secret)
+        for index in indices { keys.bytes[keys[index]].withUnsafeBytes { _ = selected.insert($0) } }
+        return selected
+    }
+
+    private func readRemote(_ keys: KeyList) async throws -> [ManyAnswer] {
+        try await race(after: delay(for: keys.hashes)) {
+            try await cache.consistency.readMany(keys)
+        } against: {
+            var answers = [ManyAnswer](repeating: .absent, count: keys.count)
+            let outcomes = try await cache.loadMany(count: keys.count) { index in
+                try await cache.prepare(keys.key(index).bytes)
+                return try await readPrivately(keys.key(index), callerCanLoad: false)
+            }
+            for case (let index, .found(let found?)) in outcomes { answers[index] = .other(ManyFound(found, keys.key(index), nil)) }
+            return answers
+        }
+    }
+
+    private func delay(for hashes: [UInt64]) -> Duration {
+        let routing = cache.cluster.routing, longest = cache.options.loadTimeout / 2
+        return isRecursive && !hashes.allSatisfy(routing.isOwned) ? min(Self.remoteDelay, longest) : longest
+    }
+
+    /// Returns the cached value or calls the loader. Never waits for a load that was started by another read.
+    private func readPrivately(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+        if let found = try? await cache.readHeldUncounted(key) { return .found(found) }
+        try Task.checkCancellation()
+        if callerCanLoad { return .lease(LoadLease(lender: .nobody)) }
+        let result = await PrivateLoads.$joining.withValue(privateLoads) {
+            await cache.loadUnstored(key, by: loader, stamp: cache.cluster.mint(above: .zero))
+        }
+        guard let outcome = try cache.result(of: result) else { return .found(nil) }
+        privateLoads?.remember(outcome, of: key.bytes)
+        return outcome
+    }
+
+    /// Runs `shared`, and also `fallback` if that takes longer than the delay. Returns the first result and cancels the other task.
+    /// - Parameter discard: receives the result of the slower task if it completed anyway.
+    private func race<Result: Sendable>(
+        after delay: Duration, _ shared: @escaping @Sendable () async throws -> Result,
+        against fallback: @escaping @Sendable () async throws -> Result, discard: (Result) async -> Void = { _ in }
+    ) async throws -> Result {
+        try await withThrowingTaskGroup(of: Result.self) { group in
+            group.addTask { try await shared() }
+            group.addTask {
+                try await Task.sleep(for: delay)
+                do { return try await fallback() } catch let error as any CodedError where error.kind == .overloaded {
+                    // The shared read can still succeed. This task is cancelled when it ends.
+                    try await Task.sleep(for: cache.options.loadTimeout)
+                    throw error
+                }
+            }
+            let first = await group.nextResult() ?? .failure(CancellationError())
+            group.cancelAll()
+            if case .success(let late)? = await group.nextResult() { await discard(late) }
+            return try first.get()
+        }
+    }
+}

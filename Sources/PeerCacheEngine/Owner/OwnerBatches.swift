@@ -1,0 +1,147 @@
+/// Serves the requests of other peers for many keys at once.
+extension KeyOwner {
+    func serveGetMany(_ request: CacheRequest, keepsNear: Bool) {
+        guard let keys = WireKeys(request.message.body) else { return request.reply.refuse(.malformed) }
+        let routing = cluster.routing, now = cluster.clock.tick()
+        let reader = keepsNear ? request.reply.connection.peer : nil, hashes = keys.map { cache.secret.hash($0) }
+        cache.counters.add(.served, UInt64(keys.count))
+        let withTags = keepsNear && request.reply.acceptsTags
+        var items = BatchItems(count: keys.count, withTags: withTags), missing: [(index: Int, key: HashedKey)] = []
+        for (index, bytes) in keys.enumerated() {
+            if index % ByteStore.prefetched == 0 { cache.store.prefetch(hashes[index...].prefix(ByteStore.prefetched)) }
+            let key = KeyView(bytes: bytes, hash: hashes[index])
+            var due: Stamp?
+            let answer = read(key.hash, routing) {
+                let isHeld = cache.visitHeld(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) { info, content, near in
+                    guard content.byteCount == info.tagBytes + info.valueBytes else { return }
+                    if keepsNear { items.note(near: near) }
+                    if cache.isDue(key.hash, info) { due = info.stamp }
+                    var life = keepsNear ? WireItem.Life(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
+                    content.withUnsafeBytes { content in
+                        let (tags, value) = info.split(content)
+                        if withTags, !tags.isEmpty { life?.tags = ValueTags(tags) ?? .tooMany }
+                        items.append(index, value, life)
+                    }
+                }
+                return isHeld ? () : nil
+            }
+            switch answer {
+            case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
+            case .takingOver, .refused: break  // the caller asks for it alone
+            case .later: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
+            case .absent: items.append(unloaded: index)
+            }
+        }
+        if missing.isEmpty { return items.send(request.reply) }
+        load(missing, items, request, keepsNear: keepsNear)
+    }
+
+    /// Loads the keys that a `getMany` misses, and answers when all are there, or when a further load might end after the caller's deadline: it asks
+    /// again for what the answer does not name.
+    private func load(_ missing: [(index: Int, key: HashedKey)], _ held: BatchItems, _ request: CacheRequest, keepsNear: Bool) {
+        let callers = request.callers, reply = request.reply
+        // A tenth of the time is left for the network.
+        let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
+        let items = Lock(held)
+        guard let ticket = callers.enter(cache, for: reply) else { return cache.answer(reply, with: .refused) }
+        let isStarted = callers.start(reply, in: callers.batchAnswers) {
+            defer { callers.leave(ticket, for: reply) }
+            do {
+                _ = try await cache.loadMany(count: missing.count, until: deadline) { place in
+                    let (index, key) = missing[place]
+                    guard callers.isAwaited(ticket, for: reply) else { throw CancellationError() }
+                    // It may have another owner by now, which the caller has to ask.
+                    guard cluster.routing.isOwned(key.hash) else { return }
+                    let result = await withCheckedContinuation { continuation in
+                        callers.joinLoad(key, of: cache, for: reply, isLate: true) { continuation.resume(returning: $0) }
+                    }
+                    if case .refused = result { throw EngineError(.overloaded, "\(TooManyLoads())", underlying: TooManyLoads()) }
+                    // The caller must not ask for the key again by itself: the loader would run once more.
+                    if case .failed(let error) = result, [.loadFailed, .timedOut].contains(Response(loadError: error).status) {
+                        throw error
+                    }
+                    let near = keepsNear ? cache.share(result, key, with: reply.connection.peer) : nil
+                    items.withLock { $0.append(result, index, near: near, hasLoader: cache.loader != nil) }
+                }
+            } catch {
+                let isRefused = error.coded?.kind == .overloaded
+                guard isRefused, !items.withLock(\.isEmpty) else { return cache.answer(reply, with: isRefused ? .refused : .failed(error)) }
+            }
+            items.withLock(\.self).send(reply)
+        }
+        if !isStarted { callers.leave(ticket, for: reply) }
+    }
+
+    /// Writes that need no answers of others.
+    func serveWriteMany(_ request: CacheRequest, begun: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
+        guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.refuse(.unsupported) }
+        cache.writes.fence.raise(to: fence, cluster.clock)
+        // Its caller notes all under the first stamp: no round of copies ends between the first and the last.
+        let side = cache.writes.copies.began()
+        defer { cache.writes.copies.ended(side) }
+        var first = Stamp.zero, left: [UInt8] = []
+        for (key, value) in WirePairs(request.message.body) {
+            guard value.count <= cluster.valueBytesMax else {
+                left.append(1)  // refused when it comes alone
+                continue
+            }
+            let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
+            let life = ttl.map { jitter.shorten($0, hash: key.hash, clock: begun.clock) }
+            let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: life, isFill: false)
+            let write = Write(content: content, limit: request.message.writeLimit, begun: begun)
+            let stored = writeNow(write, to: key)
+            if first == .zero { first = stored.stamp }
+            left.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)
+        }
+        cache.counters.add(.served, UInt64(left.count))
+        request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: left), firstStamp: first))
+    }
+
+}
+
+/// The items of a `getMany` answer. It says nothing of keys that the caller has to ask for alone.
+private struct BatchItems: Sendable {
+    /// Bytes of items in one answer, so that it stays below what travels in chunks.
+    static let bytesMax = 224 * 1024
+
+    private var bytes: [UInt8] = []
+    /// What the caller is told about near copies: the lowest of its items', as one that may not be kept speaks for all.
+    private var near: UInt64?
+
+    var isEmpty: Bool { bytes.isEmpty }
+
+    /// Whether the items carry the tags of their values.
+    private let withTags: Bool
+
+    init(count: Int, withTags: Bool) {
+        self.withTags = withTags
+        bytes.reserveCapacity(count * 128)
+    }
+
+    mutating func append(unloaded index: Int) { WireItems.append(unloaded: index, to: &bytes) }
+
+    /// Appends a value if there is room.
+    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ life: WireItem.Life?) {
+        if bytes.count + value.count + (life?.tags.bytes.count ?? 0) <= Self.bytesMax { WireItems.append(index, value, life, to: &bytes) }
+    }
+
+    /// What a load brought.
+    /// - Parameters:
+    ///   - near: nil: the caller keeps no near copies.
+    ///   - hasLoader: false: if there is no value, the caller may have a loader.
+    mutating func append(_ result: LoadResult, _ index: Int, near: UInt64?, hasLoader: Bool) {
+        if let near { note(near: near) }
+        switch result {
+        case .value(let loaded):
+            let tags = withTags ? loaded.tags : .empty
+            let life = near == nil ? nil : WireItem.Life(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+            loaded.bytes.withUnsafeReadableBytes { append(index, $0, life) }
+        case .absent: if hasLoader { WireItems.append(absent: index, to: &bytes) } else { append(unloaded: index) }
+        case .lease, .tooLong, .unsettled, .refused, .failed: break
+        }
+    }
+
+    mutating func note(near number: UInt64) { near = min(near ?? .max, number) }
+
+    func send(_ reply: Reply) { bytes.withUnsafeBytes { reply.send(borrowed: $0, nearNumber: near ?? 0) } }
+}

@@ -1,0 +1,38 @@
+/// Answers reads of slots that this peer is still taking over (`Protocol.md, "Takeover"`).
+///
+/// If every read waited for its slot, a busy cache would demand all slots within seconds, and reads would wait for most of the transfer.
+extension KeyOwner {
+    /// The limit on concurrent forwarded reads bounds the memory of their responses, and leaves room in the request table for the transfer.
+    static let maxForwardedReads = 256
+    private static let forwardedReadTimeout = Patience(.milliseconds(250))
+
+    /// Reads a key at the member that its slot is being fetched from. This may be called on an event loop.
+    ///
+    /// - Parameter completion: Gets `nil` if the read has to be retried, in which case the slot is fetched next. That includes a miss,
+    ///   because a load needs the slot.
+    func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (Found?) -> Void) {
+        let replicator = cache.replicator
+        @Sendable func complete(_ found: Found?) {
+            replicator.forwardedReads.subtract(1, ordering: .relaxed)
+            if found == nil { replicator.demand(key.slot) } else { cluster.counters.add(.warmHits) }
+            completion(found)
+        }
+        let hasRoom = replicator.forwardedReads.add(1, ordering: .relaxed).newValue <= Self.maxForwardedReads
+        if !hasRoom || cluster.tasks.start({ complete(await fetchFromTakeoverSource(key)) }) == nil { complete(nil) }
+    }
+
+    private func fetchFromTakeoverSource(_ key: HashedKey) async -> Found? {
+        guard let source = cache.replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
+        // Every key of an overdue batch would otherwise wait for an unresponsive source.
+        guard let heardAt = cluster.directory.connection(to: source)?.heardNanoseconds,
+            ClusterClock.monotonicNanoseconds - heardAt < Self.forwardedReadTimeout.nanoseconds,
+            case .held(var found) = await cache.fetch(key, from: source, patience: Self.forwardedReadTimeout, onlyIfSmall: true)
+        else { return nil }
+        let isCurrent = key.bytes.withUnsafeBytes {
+            cache.store.wouldKeep(cache.id(key.hash), $0.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)
+        }
+        // This peer has not registered the reader, so it would not invalidate a near-cache entry.
+        found.isCacheable = false
+        return isCurrent ? found : nil
+    }
+}

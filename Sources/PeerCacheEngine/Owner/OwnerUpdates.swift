@@ -1,0 +1,89 @@
+/// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
+extension KeyOwner {
+    func serveLook(_ request: CacheRequest, isReadOnly: Bool, wantsTurn: Bool) {
+        let key = request.key, reply = request.reply, queues = !isReadOnly && (wantsTurn || !cache.updateQueue.isIdle)
+        let answer = read(request.hash, cluster.routing) { !queues && request.answerHeld(else: .overtaken) ? () : nil }
+        switch answer {
+        case .takingOver:
+            cache.replicator.demand(key.slot)
+            fallthrough
+        case .refused: return reply.send(cluster.notOwner)
+        case .found, .absent, .later: cache.counters.add(.served)
+        }
+        if case .found = answer { return }
+        let end = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
+        request.callers.start(reply) {
+            let turn = queues ? await cache.updateQueue.take(key.bytes, isWanted: wantsTurn) : 0
+            guard var look = await look(at: key, turn: turn) else { return reply.send(cluster.notOwner) }
+            // The caller may have given up while others had their turns.
+            if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.end(key.bytes, look.turn) }
+            look.found = look.found?.withTags(if: reply.acceptsTags)
+            reply.send(.look(look))
+        }
+    }
+
+    func serveChange(_ request: CacheRequest, after look: Look, keeping kept: Change.Kept) {
+        let key = request.key, reply = request.reply, callers = request.callers
+        guard let content = complete(Content(request.message.content), keeping: kept, of: request.view, seen: look.guardStamp) else {
+            cache.updateQueue.end(key.bytes, look.turn)
+            return reply.refuse(.overtaken)
+        }
+        let write = Write(content: content, limit: request.message.writeLimit, look: look)
+        guard isWaitingForRenewal(key, lockedBy: look.turn) else { return serve(write, to: key, reply, callers) }
+        callers.start(reply) {
+            await waitForRenewal(key, lockedBy: look.turn)
+            serve(write, to: key, reply, callers)
+        }
+    }
+
+    /// What a change of a key begins with. Loads nothing. Nil: this peer does not serve the key's slot.
+    /// - Parameter turn: the caller's, from the ``UpdateQueue``; 0: it has none. If the result is nil, the turn is ended.
+    package func look(at key: HashedKey, turn: UInt64 = 0) async -> Look? {
+        // Before anything is looked for: if it is still the same when the change is written, nothing was missed.
+        let guardStamp = cache.guardStamp(key)
+        if cache.replicator.admitRequest(for: key.hash, cluster.routing) {
+            if let found = cache.held(key) {
+                recordRead(key.hash)
+                return Look(found: found, guardStamp: found.stamp, turn: turn)
+            }
+            var look = await readThroughForUpdate(key, above: guardStamp) ?? Look(found: nil, guardStamp: guardStamp)
+            look.turn = turn
+            // A false miss would reset the value, so the slot must not have been released meanwhile.
+            if cache.replicator.isServing(key.hash) { return look }
+        }
+        cache.updateQueue.end(key.bytes, turn)
+        return nil
+    }
+
+    /// The same value with what it keeps of the held one; nil: that is held no more.
+    package func complete(_ content: Content, keeping kept: Change.Kept, of key: KeyView, seen: Stamp) -> Content? {
+        guard !kept.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
+        guard let info = cache.heldInfo(key), info.stamp == seen else { return nil }
+        if kept.contains(.end) { ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:)) }
+        if kept.contains(.tags), info.tagCount > 0 { tags = cache.store.tags(cache.id(key.hash), key.bytes.bytes) }
+        return .value(bytes, ttl: ttl, isFill: isFill, tags: tags)
+    }
+
+    /// Reads the backing store for an update, which never loads. A write in between is noticed because it changes the key's stamp.
+    private func readThroughForUpdate(_ key: HashedKey, above guardStamp: Stamp) async -> Look? {
+        guard cache.backingStore != nil else { return nil }
+        let lease = Lease(stamp: cluster.mint(above: guardStamp), placement: cluster.routing.digest)
+        guard case .found(let loaded) = await readThrough(key, lease) else { return nil }
+        return Look(
+            found: Found(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),
+            guardStamp: lease.stamp)
+    }
+
+    /// Whether a locked key cannot be written now, only because a renewal of this peer's lease is late.
+    func isWaitingForRenewal(_ key: HashedKey, lockedBy token: UInt64) -> Bool {
+        !cache.replicator.lease.allowsWrites && cache.replicator.lease.isHeld && cache.updateQueue.isLocked(key.bytes, by: token)
+    }
+
+    /// A locked write waits here instead of being refused, because a refusal would release its lock in the middle of the transaction.
+    package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
+        while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
+            guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return }
+        }
+    }
+
+}

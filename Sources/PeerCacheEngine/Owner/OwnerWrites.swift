@@ -1,0 +1,181 @@
+/// The write path at a key's owner: it stamps and stores the write, and then replicates it (`OwnerReplication.swift`).
+extension KeyOwner {
+    // MARK: Requests of other peers
+
+    func serveWrite(_ request: CacheRequest, begun: Stamp, fence: Stamp, keepsNear: Bool) {
+        cache.writes.fence.raise(to: fence, cluster.clock)
+        let write = Write(content: Content(request.message.content), limit: request.message.writeLimit, begun: begun)
+        serve(write, to: request.key, keepsNear: keepsNear, request.reply, request.callers)
+    }
+
+    func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
+        guard cluster.clock.accepts(stamp) else { return request.reply.refuse(.clockSkew) }
+        serve(
+            Write(content: .tombstone(), limit: request.message.writeLimit, written: stamp), to: request.key, request.reply, request.callers
+        )
+    }
+
+    func serve(_ write: Write, to key: HashedKey, keepsNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
+        let isRemovalOfOlder = write.written != nil
+        let answer = { @Sendable [cache] (stored: Stored) -> Void in
+            switch stored.status {
+            case .notOwner: reply.send(cache.cluster.notOwner)
+            case _ where isRemovalOfOlder: reply.send(.ok)  // A newer entry is just as good as the removal.
+            case .ok:
+                reply.send(.written(stored.stamp, nearNumber: keepsNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
+            case .superseded: reply.send(.superseded(stored.stamp))
+            case let status: reply.refuse(status)
+            }
+        }
+        if cache.options.ackedBy > 1, !isRemovalOfOlder {
+            callers.start(reply) { do { answer(try await self.write(write, to: key)) } catch { reply.send(.timedOut()) } }
+            return
+        }
+        let stored = writeNow(write, to: key)
+        guard let store = cache.backingStore else { return answer(stored) }
+        store.whenWritten(HeldKey(key, of: cache)) { answer(stored) }
+    }
+
+    // MARK: Writes
+
+    /// What a write asks for.
+    package struct Write {
+        package var content: Content
+        /// Milliseconds since 1970, until which the caller waits; nil: it is of this process. A later stamp would stand above what others have written
+        /// since: a peer that stood still finds such requests in its sockets when it goes on, and its successor has confirmed newer writes.
+        package var limit: UInt64?
+        /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
+        var begun = Stamp.zero
+        /// What a change was decided on.
+        package var look: Look?
+        /// Only what is older than this is replaced, by the removal of that.
+        package var written: Stamp?
+        /// Another region has written the key, and tells the other regions itself.
+        package var isFromRegion = false
+
+        package init(content: Content, limit: UInt64? = nil, begun: Stamp = .zero, look: Look? = nil, written: Stamp? = nil) {
+            (self.content, self.limit, self.begun, self.look, self.written) = (content, limit, begun, look, written)
+        }
+    }
+
+    package struct Stored {
+        /// What is left to do.
+        package var step: OwnerWrite.Step
+        package var stamp = Stamp.zero
+        var others: [PeerID] = []
+
+        /// The answer to the caller.
+        package var status: ResponseStatus {
+            switch step {
+            case .copy: .ok
+            case .superseded: .superseded
+            case .tooLate: .tooLate
+            case .overtaken: .overtaken
+            case .refuse: .notOwner
+            }
+        }
+    }
+
+    /// Carries out a write, and waits for the copies as far as that is needed.
+    /// - Parameter deadline: The deadline of a caller in this process.
+    /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
+    package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
+        let generation = cache.replicator.lease.generation
+        // A tracked write holds up the tracking of all others, so it is not tracked while it waits for a key lock or for the tier.
+        var side: Int?
+        defer { if let side { cache.writes.copies.ended(side) } }
+        let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn, until: deadline?.nanoseconds ?? .max) {
+            if cache.options.ackedBy < cache.options.copies { side = cache.writes.copies.began() }
+            return store(write, to: key)
+        }
+        guard case .copy(let count, let isRequired) = stored.step else { return stored }
+        if count == 0 {
+            send(write.content, of: key, stamp: stored.stamp, to: stored.others)
+        } else {
+            let timeout = isRequired ? deadline?.remaining ?? cluster.requestTimeout : .milliseconds(250)
+            let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
+            guard isConfirmed || !isRequired else { throw unconfirmed }
+            // This peer may have been cut off without knowing it yet, together with the replicas that have confirmed the write.
+            if !isConfirmed || count < stored.others.count {
+                if let side { cache.writes.copies.sends(side, key.hash, to: stored.others) }
+                if write.limit == nil { cache.writes.journal.note(key, of: cache, stored.stamp, at: cluster.me) }
+            }
+            guard
+                OwnerWrite.mayAcknowledge(
+                    storedIn: generation, current: cache.replicator.lease.generation, holdsLease: cache.replicator.lease.isHeld)
+            else {
+                throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
+            }
+        }
+        if let side = side.take() { cache.writes.copies.ended(side) }
+        if let store = cache.backingStore {
+            await withCheckedContinuation { continuation in store.whenWritten(HeldKey(key, of: cache)) { continuation.resume() } }
+        }
+        return stored
+    }
+
+    /// Carries out a write of which the copies are only sent: ``CopyTracker`` knows when they have arrived. For event loops.
+    package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
+        if cache.options.copies == 1 { return store(write, to: key) }
+        // Before the stamp is minted.
+        let side = cache.writes.copies.began(), stored = store(write, to: key)
+        if case .copy = stored.step, !stored.others.isEmpty {
+            sendCopies(write.content, of: key, stored, side)
+        } else {
+            cache.writes.copies.ended(side)
+        }
+        return stored
+    }
+
+    /// Applies a write to the own store. What is left to do is in the result.
+    package func store(_ write: Write, to key: HashedKey) -> Stored {
+        defer { if let look = write.look { cache.updateQueue.end(key.bytes, look.turn) } }
+        // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.
+        let turn = write.look?.turn, isLocked = cache.updateQueue.isLocked(key.bytes, by: turn)
+        let seen = isLocked ? nil : write.look?.guardStamp
+        var isBlocked = false
+        var decision =
+            write.written.map { OwnerWrite(removingOlderThan: $0) }
+            ?? OwnerWrite(ackedBy: cache.options.ackedBy, isCallerHere: write.limit == nil, seen: seen)
+        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return Stored(step: .refuse) }
+        let observers = cache.observers.filter { $0.observes(write, in: cache) }
+        let (result, stamp) = key.withView { view in
+            write.content.withView { content in
+                cache.write(content, to: view) {
+                    // This runs under the store's lock, so either it sees a transaction's lock, or the transaction reads this write.
+                    // The write's own lock is checked again, because it may have expired meanwhile.
+                    let queue = cache.updateQueue
+                    let isLockedOut = isLocked ? !queue.isLocked(key.bytes, by: turn) : queue.blocksWrite(of: key.bytes, turn: turn)
+                    isBlocked = isLockedOut || cache.writes.fence.rejects(begun: write.begun)
+                    if isBlocked { return nil }
+                    let stamp = decision.stamp(
+                        above: $0, mint: { cluster.mint(above: $0, until: write.limit) },
+                        isServing: { cache.replicator.acceptsWrites(key.hash) })
+                    if let stamp { for observer in observers { observer.began(HeldKey(key, of: cache), hash: key.hash, stamp) } }
+                    return stamp
+                }
+            }
+        }
+        if isBlocked { return Stored(step: .refuse) }
+        if stamp > .zero { for observer in observers { observer.stored(HeldKey(key, of: cache)) } }
+        let others = otherHolders(key.hash)
+        let step = decision.next(after: result, others: others.count)
+        if case .copy = step { outdateNearCopies(of: key, below: stamp) }
+        return Stored(step: step, stamp: stamp, others: others)
+    }
+
+    func outdateNearCopies(of key: HashedKey, below stamp: Stamp) {
+        guard cache.keepsNear else { return }
+        cache.dropNear(key, below: stamp)
+        cache.coherence.changed(key.hash, stamp)
+    }
+
+    package var unconfirmed: EngineError {
+        EngineError(.indeterminate, "fewer than \(cache.options.ackedBy) holders confirmed the write in time")
+    }
+
+}
+
+extension HeldKey {
+    package init(_ key: HashedKey, of cache: UntypedCache) { self.init(cache: cache.index, bytes: key.bytes) }
+}

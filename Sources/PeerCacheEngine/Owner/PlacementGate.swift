@@ -1,0 +1,85 @@
+/// Keeps the keys of primary-backup caches from moving to another owner while they are locked.
+///
+/// A new owner serves a slot only after the previous one has adopted the new placement. So a peer closes this gate before it adopts a
+/// placement: it grants no new lock, and waits until the granted ones have been released or have expired. The lease of a large
+/// transaction is long and all takeovers wait for the gate, so a closed gate expires locks early.
+package final class PlacementGate: Sendable {
+    /// How long a closed gate waits for locks, in nanoseconds.
+    package struct Timeouts {
+        /// A transaction's locks expire if it has released none of them at this peer for this long.
+        package var idle: Int64 = 2_000_000_000
+        /// All locks expire after this time, which is well below the default `handOverTimeout`.
+        var total: Int64 = 5_000_000_000
+    }
+
+    /// The number of keys that a transaction has locked at this peer, and when that number last changed.
+    private typealias Progress = (keyCount: Int, changedAt: Int64)
+
+    private static let checkIntervalNanoseconds: Int64 = 100_000_000
+
+    private struct State {
+        var isClosed = false
+        /// The cluster's clock when the last placement change had been completed.
+        var openedAt: UInt64 = 0
+    }
+
+    private let state = Lock(State())
+    /// Only tests change the timeouts.
+    package let timeouts = Lock(Timeouts())
+    private let clock: ClusterClock
+    private let caches: CacheRegistry
+
+    init(clock: ClusterClock, caches: CacheRegistry) {
+        (self.clock, self.caches) = (clock, caches)
+    }
+
+    /// Check this after taking a lock. Then either the caller sees the closed gate, or ``pass(_:)`` sees the lock.
+    package var isClosed: Bool { state.withLock { $0.isClosed } }
+
+    /// Whether the placement is changing, or has changed since `stamp`.
+    package func hasChanged(since stamp: Stamp) -> Bool { state.withLock { $0.isClosed || $0.openedAt > stamp.clock } }
+
+    /// Calls `adopt` when no key is locked at this peer, or when the task is cancelled. Only one task may call this at a time.
+    func pass(_ adopt: () -> Void) async {
+        state.withLock { $0.isClosed = true }
+        await waitForLocks()
+        adopt()
+        let now = clock.mint(above: 0)
+        state.withLock { $0 = State(isClosed: false, openedAt: now) }
+    }
+
+    private func waitForLocks() async {
+        let timeouts = timeouts.withLock { $0 }, closedAt = ClusterClock.monotonicNanoseconds
+        var progress: [UInt64: Progress] = [:], nextCheck = closedAt
+        while !Task.isCancelled {
+            // The locks of strict caches do not count, because their quorum writes cannot finish until the peers agree on the placement.
+            let queues = caches.inUse.filter { $0.votes == nil && $0.updateQueue.hasLocksExactly }.map(\.updateQueue)
+            if queues.isEmpty { return }
+            let now = ClusterClock.monotonicNanoseconds
+            if now - closedAt >= timeouts.total {
+                for queue in queues { for (key, token) in queue.locks { queue.end(key, token) } }
+                return
+            }
+            if now >= nextCheck {
+                progress = expireIdleLocks(in: queues, after: timeouts.idle, progress, now: now)
+                nextCheck = ClusterClock.monotonicNanoseconds + Self.checkIntervalNanoseconds
+            }
+            try? await Task.sleep(for: .milliseconds(1))
+        }
+    }
+
+    /// Returns the progress of each transaction by its token, for the next call.
+    private func expireIdleLocks(
+        in queues: [UpdateQueue], after timeout: Int64, _ previous: [UInt64: Progress], now: Int64
+    ) -> [UInt64: Progress] {
+        let locks = queues.flatMap { queue in queue.locks.map { (queue: queue, key: $0.key, token: $0.token) } }
+        var current: [UInt64: Progress] = [:]
+        for (token, held) in Dictionary(grouping: locks, by: { $0.token }) {
+            var progress = previous[token] ?? (held.count, now)
+            if progress.keyCount != held.count { progress = (held.count, now) }
+            current[token] = progress
+            if now - progress.changedAt >= timeout { for lock in held { lock.queue.end(lock.key, token) } }
+        }
+        return current
+    }
+}

@@ -1,0 +1,231 @@
+/// Orders the callers that compete for a key at its owner, first come, first served. A caller holds one of two things:
+///
+/// * A *turn* makes updates fair. An update is computed at its caller, so the caller nearest to the owner would win every conflict. A caller
+///   that has lost one asks for a turn, and other updates then wait for it. Plain reads and writes ignore turns.
+/// * A ``KeyLock`` belongs to a transaction. It also holds back plain writes and, unless it is read-only, reads.
+///
+/// While nothing is queued, each check costs one atomic load.
+package final class UpdateQueue: Sendable {
+    private struct Holder {
+        /// The number of the turn, or the token of the lock.
+        let turn: UInt64
+        /// Nil for a turn.
+        let lock: KeyLock?
+    }
+    private struct Waiter {
+        let holder: Holder
+        /// The monotonic time after which the waiter gives up.
+        let deadline: Int64
+        let continuation: UnsafeContinuation<UInt64, Never>
+    }
+    private struct Queue {
+        var holder: Holder
+        var since: Int64
+        var waiting: [Waiter] = []
+    }
+    /// The lock requests of one transaction that are being served.
+    private struct Requests {
+        var count = 0
+        var isAborted = false
+    }
+    private struct State {
+        var requests: [UInt64: Requests] = [:]
+        var queues: [[UInt8]: Queue] = [:]
+        var lastTurn: UInt64 = 0
+        var lockCount = 0
+        var isStopped = false
+    }
+    private let state = Lock(State())
+    private let queueCount = Atomic(0)
+    private let lockCount = Atomic(0)
+    /// An unused turn ends at the first tick after this time, because its caller may be gone.
+    private static let turnNanosecondsMax: Int64 = 100_000_000
+
+    /// Whether no key has a turn or a lock.
+    package var isIdle: Bool { queueCount.load(ordering: .relaxed) == 0 }
+
+    package var hasLocks: Bool { lockCount.load(ordering: .relaxed) > 0 }
+
+    /// Like ``hasLocks``, but ordered with the granting of locks on other threads.
+    var hasLocksExactly: Bool { state.withLock { $0.lockCount > 0 } }
+
+    /// The locked keys, each with the token of its transaction.
+    package var locks: [(key: [UInt8], token: UInt64)] {
+        state.withLock { $0.queues.compactMap { key, queue in queue.holder.lock.map { (key: key, token: $0.token) } } }
+    }
+
+    /// Whether the key has neither a turn nor a lock.
+    package func isFree(_ key: [UInt8]) -> Bool { isIdle || state.withLock { $0.queues[key] == nil } }
+
+    // MARK: Turns
+
+    /// Waits while another caller has the key's turn or lock.
+    /// - Parameters:
+    ///   - isWanted: whether to take a turn even if the key has no queue yet.
+    ///   - deadline: the monotonic time at which to stop waiting.
+    /// - Returns: the turn, which the caller must end, or 0 if it needs none or the deadline has passed.
+    package func take(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
+        if isIdle, !isWanted { return 0 }
+        return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
+    }
+
+    /// Passes the key to the next waiter. If the turn or lock is still waiting, it leaves the queue. If it has ended, nothing happens.
+    package func end(_ key: [UInt8], _ turn: UInt64) {
+        guard turn != 0 else { return }
+        var abandoned: Waiter?
+        let next: Waiter? = update { state in
+            if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.turn == turn }) {
+                abandoned = state.queues[key]?.waiting.remove(at: index)
+            }
+            guard var queue = state.queues[key], queue.holder.turn == turn else { return nil }
+            state.queues[key] = nil
+            if queue.holder.lock != nil { state.lockCount -= 1 }
+            guard !queue.waiting.isEmpty else { return nil }
+            let next = queue.waiting.removeFirst()
+            (queue.holder, queue.since) = (next.holder, ClusterClock.monotonicNanoseconds)
+            state.queues[key] = queue
+            if next.holder.lock != nil { state.lockCount += 1 }
+            return next
+        }
+        abandoned?.continuation.resume(returning: 0)
+        if let next { next.continuation.resume(returning: next.holder.turn) }
+    }
+
+    // MARK: Locks
+
+    /// Waits for the key's lock, which ``end(_:_:)`` releases. Returns false if the lock's deadline passes first.
+    package func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool {
+        await enqueue(key, lock: lock, createsQueue: true, until: lock.deadline) != 0
+    }
+
+    /// Registers a lock request that a task will serve, so that ``abortRequests(of:)`` can stop it. Balance it with ``endRequest(of:)``.
+    package func beginRequest(of token: UInt64) { state.withLock { $0.requests[token, default: Requests()].count += 1 } }
+
+    package func endRequest(of token: UInt64) {
+        state.withLock { state in
+            state.requests[token]?.count -= 1
+            if state.requests[token]?.count == 0 { state.requests[token] = nil }
+        }
+    }
+
+    /// Refuses further locks to the registered requests of a transaction.
+    package func abortRequests(of token: UInt64) { state.withLock { $0.requests[token]?.isAborted = true } }
+
+    private func lock(of key: [UInt8]) -> KeyLock? { hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil }
+
+    func isLocked(_ key: [UInt8], by turn: UInt64?) -> Bool { turn != nil && lock(of: key)?.token == turn }
+
+    /// Whether a transaction other than that of `turn` has locked the key.
+    func blocksWrite(of key: [UInt8], turn: UInt64?) -> Bool { lock(of: key).map { $0.token != turn } ?? false }
+
+    /// Whether a transaction that may write the key has locked it.
+    package func blocksRead(of key: [UInt8]) -> Bool { lock(of: key)?.isReadOnly == false }
+
+    /// Queues a read behind the key's lock, so that it cannot see a transaction that is only partly written.
+    package func waitToRead(_ key: [UInt8]) async {
+        if blocksRead(of: key) { end(key, await take(key, isWanted: false)) }
+    }
+
+    /// Queues a write behind the key's lock, and calls `body` before the next transaction gets it.
+    ///
+    /// If the deadline passes first, `body` runs while the key is still locked, so it must check ``blocksWrite(of:turn:)``.
+    package func write<Result>(_ key: [UInt8], turn: UInt64?, until deadline: Int64 = .max, _ body: () -> Result) async -> Result {
+        guard blocksWrite(of: key, turn: turn) else { return body() }
+        let own = await take(key, isWanted: false, until: deadline)
+        defer { end(key, own) }
+        return body()
+    }
+
+    // MARK: Timeouts
+
+    /// Ends unused turns, expired locks and waits that have timed out. Called every 100 ms.
+    package func tick() {
+        if isIdle { return }
+        let now = ClusterClock.monotonicNanoseconds
+        let (holders, timedOut) = state.withLock { state in
+            func hasTimedOut(_ waiter: Waiter) -> Bool { now > waiter.deadline }
+            var timedOut: [Waiter] = []
+            for (key, queue) in state.queues where queue.waiting.contains(where: hasTimedOut) {
+                timedOut += queue.waiting.filter(hasTimedOut)
+                state.queues[key]?.waiting.removeAll(where: hasTimedOut)
+            }
+            return (state.queues.map { (key: $0.key, holder: $0.value.holder, since: $0.value.since) }, timedOut)
+        }
+        for waiter in timedOut { waiter.continuation.resume(returning: 0) }
+        for (key, holder, since) in holders where holder.lock?.hasExpired(at: now) ?? (now - since > Self.turnNanosecondsMax) {
+            end(key, holder.turn)
+        }
+    }
+
+    /// Wakes all waiters without a turn or a lock.
+    package func stop() {
+        let waiting = update { state in
+            defer { state = State(isStopped: true) }
+            return state.queues.values.flatMap(\.waiting)
+        }
+        for waiter in waiting { waiter.continuation.resume(returning: 0) }
+    }
+
+    private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool, until deadline: Int64) async -> UInt64 {
+        await withUnsafeContinuation { (continuation: UnsafeContinuation<UInt64, Never>) in
+            let granted: UInt64? = update { state in
+                let current = state.queues[key]?.holder
+                guard current != nil || createsQueue, !state.isStopped else { return 0 }
+                if let lock, state.requests[lock.token]?.isAborted == true { return 0 }
+                // A transaction repeats its request if the reply was lost.
+                if let lock, current?.turn == lock.token { return lock.token }
+                state.lastTurn += 1
+                let holder = Holder(turn: lock?.token ?? state.lastTurn, lock: lock)
+                guard current == nil else {
+                    state.queues[key]?.waiting.append(Waiter(holder: holder, deadline: deadline, continuation: continuation))
+                    return nil
+                }
+                state.queues[key] = Queue(holder: holder, since: ClusterClock.monotonicNanoseconds)
+                if lock != nil { state.lockCount += 1 }
+                return holder.turn
+            }
+            if let granted { continuation.resume(returning: granted) }
+        }
+    }
+
+    /// Changes the state and publishes its counts.
+    private func update<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
+        state.withLock { state in
+            let result = body(&state)
+            queueCount.store(state.queues.count, ordering: .relaxed)
+            lockCount.store(state.lockCount, ordering: .relaxed)
+            return result
+        }
+    }
+
+    /// Locks keys in the given order. Returns false if the lock's deadline passes first.
+    package func acquire(_ keys: [HashedKey], _ lock: KeyLock) async -> Bool {
+        for key in keys { guard await acquire(key.bytes, lock) else { return false } }
+        return true
+    }
+}
+
+/// A transaction's lock on keys at their owner. It is a lease, so a caller that crashes or stalls cannot block the keys for long.
+package struct KeyLock: Sendable {
+    /// How long a lock outlives its ``deadline``. The transaction computes and writes its result in this time.
+    package static let graceNanoseconds: Int64 = 2_000_000_000
+    /// A peer reports that the deadline has passed within a tick, and the caller waits this much longer for that report.
+    package static let replyNanoseconds: Int64 = 500_000_000
+
+    /// Identifies the transaction. Its writes carry the token as their turn.
+    package let token: UInt64
+    package let isReadOnly: Bool
+    /// The monotonic time at which the transaction stops waiting for locks.
+    package let deadline: Int64
+    /// The connection to the caller, or nil if the caller is in this process.
+    package var connection: PeerConnection?
+
+    /// Returns a random token. Its top bit is set, so it differs from the number of every turn.
+    package static func makeToken() -> UInt64 { .random(in: 1 << 63...UInt64.max) }
+
+    package func hasExpired(at now: Int64) -> Bool { now - deadline > Self.graceNanoseconds || connection?.takesCalls == false }
+
+    package init(token: UInt64, isReadOnly: Bool, deadline: Int64, connection: PeerConnection? = nil) {
+        (self.token, self.isReadOnly, self.deadline, self.connection) = (token, isReadOnly, deadline, connection)
+    }
+}

@@ -1,0 +1,44 @@
+/// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "At the owner"`).
+///
+/// An attempt can be stuck on a replaced connection while the caller repeats it on a new one and then removes the key. So every write
+/// carries the time at which its caller's last unanswered attempt began, and the owner then refuses all writes that began no later. The
+/// fence is shared by all callers, because one that is still waiting simply retries.
+final class WriteFence: Sendable {
+    /// Both are clock readings. The store's lock orders a write that raises the fence with a later check for the same key.
+    private let lastUnanswered = Atomic<UInt64>(0)
+    private let fence = Atomic<UInt64>(0)
+
+    /// Resets the fence, because the clock has moved backwards.
+    func startOver() {
+        lastUnanswered.store(0, ordering: .relaxed)
+        fence.store(0, ordering: .relaxed)
+    }
+
+    // MARK: At the caller
+
+    /// Sends one attempt of a write, and remembers it if it is going to be repeated although it may still arrive.
+    ///
+    /// - Parameter send: Receives the times that the request has to carry.
+    func attempt(at clock: ClusterClock, _ send: (_ begun: Stamp, _ fence: Stamp) async -> Response) async -> Response {
+        let begun = clock.mint(above: 0)
+        let answer = await send(Stamp(clock: begun, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
+        // The clock may have moved backwards meanwhile.
+        if case .unanswered(let failure) = answer, failure == .closed || failure == .timedOut, begun <= clock.reading() {
+            lastUnanswered.max(begun, ordering: .relaxed)
+        }
+        return answer
+    }
+
+    // MARK: At the owner
+
+    /// Raises the fence to the time that a request carries. A time in the future is ignored, because it would block all writes.
+    func raise(to stamp: Stamp, _ clock: ClusterClock) {
+        guard stamp.clock > fence.load(ordering: .relaxed), stamp.clock <= clock.reading() else { return }
+        fence.max(stamp.clock, ordering: .relaxed)
+    }
+
+    /// Whether a write must be refused. Call this under the store's lock.
+    ///
+    /// - Parameter begun: When the attempt began, or zero if the write is never repeated.
+    func rejects(begun: Stamp) -> Bool { begun.clock != 0 && begun.clock <= fence.load(ordering: .relaxed) }
+}

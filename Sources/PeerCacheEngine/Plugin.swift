@@ -1,0 +1,99 @@
+/// A feature that runs beside the engine, such as the tier or the voters of strict caches. Every method has an empty default.
+package protocol Plugin: Sendable {
+    /// Called once, before the peer listens.
+    func start() async
+    /// Runs while the peer listens, until the task is cancelled.
+    func run() async
+    /// Called when a leaving peer has handed off its slots. It should return within about a second.
+    func drain() async
+    func handle(_ event: PluginEvent)
+    /// Answers a request on its connection's event loop, or returns false if the request is not this plug-in's.
+    func answer(_ message: IncomingMessage) -> Bool
+}
+
+extension Plugin {
+    package func start() async {}
+    package func run() async {}
+    package func drain() async {}
+    package func handle(_: PluginEvent) {}
+    package func answer(_: IncomingMessage) -> Bool { false }
+}
+
+package enum PluginEvent {
+    /// Sent every 100 ms.
+    case tick
+    /// Requests are about to be routed by a new placement. `didPlace` always follows.
+    case willPlace(Routing)
+    /// A routing has been published, in which the `moved` slots have other owners than `before`.
+    case didPlace(Routing, before: Placement, moved: [Slot])
+    /// What is posted now arrives before all requests. This is sent twice for each connection.
+    case connectionOpened(PeerConnection)
+    /// The peer continues under a new id, with an empty store.
+    case newIdentity(PeerID)
+    /// Existing stamps would win against new ones, so they have to be discarded.
+    case clockMovedBack
+    case stopped
+}
+
+/// The plug-ins of a peer, in the order in which they are called.
+package final class Plugins: Sendable {
+    private let plugins = Lock<[any Plugin]>([])
+
+    package var all: [any Plugin] { plugins.withLock { $0 } }
+
+    package func add(_ plugin: (any Plugin)?) { if let plugin { plugins.withLock { $0.append(plugin) } } }
+
+    package func send(_ event: PluginEvent) { for plugin in all { plugin.handle(event) } }
+}
+
+/// Follows the changes of a cache, to pass them on to the tier or to other regions.
+package protocol WriteObserver: Sendable {
+    /// Whether ``began(_:hash:_:)`` and ``stored(_:)`` are to be called for a write at the key's owner.
+    func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool
+    /// A write has been stamped but is not visible yet. This runs under the store's lock.
+    func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp)
+    /// That write is visible now, or has been abandoned.
+    func stored(_ key: HeldKey)
+    /// This peer has received a write as a replica.
+    func replicated(_ hash: UInt64)
+    /// The values with one of the tags, or all values if `tags` is nil, have been removed on all members.
+    /// - Parameter isRelayed: An observer peer has made the removal, and every member gets this call on its behalf.
+    func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool)
+}
+
+extension WriteObserver {
+    package func replicated(_: UInt64) {}
+    package func removed(tags _: [HashedTag]?, from _: UntypedCache, upTo _: Stamp, isRelayed _: Bool) {}
+}
+
+/// A store behind one cache, which the owner of a key reads before it runs the loader.
+package protocol BackingStore: AnyObject, WriteObserver {
+    /// Looks up a key that no peer has, and fills the cache with its value under the lease.
+    func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: Lease) async -> ReadThrough
+    /// Queues a loaded value to be written to the store.
+    func writeBehind(_ key: HeldKey, hash: UInt64, _ stamp: Stamp)
+    /// Calls `next` when the store has all writes of the key, or is unreachable.
+    func whenWritten(_ key: HeldKey, _ next: @escaping @Sendable () -> Void)
+    /// Invalidates the cache's entries up to a stamp, and calls `next` when the store has recorded that or is unreachable.
+    func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void)
+}
+
+package enum ReadThrough: Sendable {
+    case found(LoadedValue)
+    /// The store has no value for the key.
+    case nothing
+    /// The store was not asked, did not answer, or has a stale value.
+    case unknown
+
+    var isNothing: Bool { if case .nothing = self { true } else { false } }
+}
+
+/// This peer's part in the quorums of strict caches, which replace the primary-backup protocol.
+package protocol Votes: AnyObject, Sendable {
+    var scheme: QuorumScheme { get }
+    /// Whether this peer votes on a slot under a placement.
+    func contains(_ slot: Slot, placement: UInt64) -> Bool
+    func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder
+    /// Answers a request that a key's owner gets, in place of ``KeyOwner``.
+    func serve(_ request: CacheRequest)
+}

@@ -1,0 +1,143 @@
+/// Drives this peer's ``OwnershipLease``: sends the renewals, and publishes the result for requests to check without a lock.
+package final class LeaseKeeper: Sendable {
+    private struct State {
+        var lease: OwnershipLease
+        var isPermanent = false
+        /// The generation in which an isolation was last logged.
+        var loggedGeneration: UInt64 = 0
+    }
+
+    private let state: Lock<State>
+    let duration: Duration
+    private let writeDuration: Duration
+    private let isolationTimeout: Duration
+    /// In monotonic milliseconds.
+    private let validUntil = Atomic<UInt64>(0)
+    private let writableUntil = Atomic<UInt64>(0)
+    private let publishedGeneration = Atomic<UInt64>(0)
+
+    private static let renewalsPerWriteDuration = 4
+
+    private let cluster: Cluster
+    /// Called when the lease's status has changed. The ``Replicator`` sets it.
+    let onChange = Lock<(@Sendable () -> Void)?>(nil)
+
+    init(cluster: Cluster, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
+        (self.duration, self.writeDuration, self.isolationTimeout) = (duration, min(writeDuration, duration), isolationTimeout)
+        self.cluster = cluster
+        let lease = OwnershipLease(me: cluster.me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
+        state = Lock(State(lease: lease))
+    }
+
+    /// Whether this peer may use its copies. The clock is read here, so the answer is right even just after a pause.
+    package var isHeld: Bool { ClusterClock.coarseMilliseconds < validUntil.load(ordering: .acquiring) }
+
+    /// Whether the lease has been renewed recently enough for a write.
+    package var allowsWrites: Bool { ClusterClock.coarseMilliseconds < writableUntil.load(ordering: .acquiring) }
+
+    /// Changes whenever the lease lapses.
+    var generation: UInt64 { publishedGeneration.load(ordering: .acquiring) }
+
+    /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
+    package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
+
+    /// Whether this peer is in a minority and the other peer is unresponsive. A write is not sent then, so that it fails without effect.
+    func isCutOff(from other: PeerID) -> Bool {
+        guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
+        return ClusterClock.monotonicNanoseconds - connection.heardNanoseconds > duration.nanosecondsSaturating / 2
+    }
+
+    /// For a peer without a network, whose lease never lapses.
+    package func holdForever() {
+        state.withLock { state in
+            state.isPermanent = true
+            publish(state)
+        }
+    }
+
+    package func startOver(as me: PeerID) {
+        state.withLock { state in
+            state = State(
+                lease: OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout))
+            publish(state)
+        }
+    }
+
+    /// Passes an event to the lease, and wakes the replicator if the status has changed. This may be called on an event loop.
+    package func update(_ change: (inout OwnershipLease, _ now: Int64) -> Void) {
+        let hasChanged = state.withLock { state in
+            let before = state.lease.generation
+            change(&state.lease, ClusterClock.monotonicNanoseconds)
+            publish(state)
+            return state.lease.generation != before
+        }
+        if hasChanged { onChange.withLock(\.self)?() }
+    }
+
+    /// Calls `handle` with the changes since the last call. The caller must hold the replicator's lock.
+    func reportChanges(to handle: (ReplicaMachine.Input) -> Void) {
+        let change = state.withLock { state in
+            // The lease ticks here, so that the machine learns of a pause before it handles any other input.
+            state.lease.tick(now: ClusterClock.monotonicNanoseconds)
+            publish(state)
+            return state.lease.pendingChange
+        }
+        guard let change else { return }
+        change.inputs.forEach(handle)
+        state.withLock { state in
+            state.lease.acknowledge(change)
+            publish(state)
+        }
+    }
+
+    private func publish(_ state: State) {
+        func milliseconds(_ nanoseconds: Int64) -> UInt64 { state.isPermanent ? .max : UInt64(max(0, nanoseconds / 1_000_000)) }
+        validUntil.store(milliseconds(state.lease.validUntil), ordering: .releasing)
+        writableUntil.store(milliseconds(state.lease.writableUntil), ordering: .releasing)
+        publishedGeneration.store(state.lease.generation, ordering: .releasing)
+    }
+
+    // MARK: Renewals
+
+    /// Sends renewals until the task is cancelled. They run on an event loop, so that busy application tasks cannot make the lease lapse.
+    package func run(on group: any EventLoopGroup) async {
+        if cluster.isObserver { return }
+        let isCancelled = Lock(false), interval = TimeAmount(writeDuration / Self.renewalsPerWriteDuration)
+        // The timer cancels itself, because its event loop may have been shut down by the time that this task is cancelled.
+        group.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak self] timer in
+            guard let self, !isCancelled.withLock(\.self) else { return timer.cancel() }
+            sendRenewals()
+        }
+        await ChangeSignal().wait { false }
+        isCancelled.withLock { $0 = true }
+    }
+
+    private func logIsolation(to logger: Logger) {
+        let isNew = state.withLock { state in
+            state.lease.status == .heldInIsolation
+                && exchange(&state.loggedGeneration, with: state.lease.generation) != state.lease.generation
+        }
+        guard isNew else { return }
+        logger.notice("continuing without a majority of the cluster; if the other peers return, their values replace those written here")
+    }
+
+    private func sendRenewals() {
+        var voters: [PeerID] = []
+        update { lease, now in
+            lease.tick(now: now)
+            voters = lease.voters
+        }
+        logIsolation(to: cluster.logger)
+        let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
+        for voter in voters {
+            guard let connection = cluster.directory.connection(to: voter) else { continue }
+            // Reads that wait for a stalled data source can fill the request table. The deadline bounds the number of renewals.
+            connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
+                // A peer of a5176cb does not know this request, but its answer still shows that it is reachable.
+                if response.status == .ok || response.status == .unsupported {
+                    self?.update { $0.renew(by: voter, sentAt: sentAt, now: $1) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+/// Turns member lists into placements and keeps the store's slots in step: off the hot path, one at a time.
+package final class PlacementUpdater: Sendable {
+    /// The most replicas that an entry can have, including the owner's.
+    package static let copiesMax = 7
+    /// A peer without primary-backup caches holds slots as if it had one with this many copies, because other peers may introduce theirs.
+    package static let defaultCopies = 2
+
+    /// Serialises updates.
+    private let lock = Lock(())
+    private let cluster: Cluster
+    private let caches: CacheRegistry
+    private let replicator: Replicator
+    private let coherence: NearCoherence
+    private let writes: WriteTracking
+    private let pendingRemovals: PendingRemovals
+    private let lostOwners: LostOwners
+    private let plugins: Plugins
+
+    init(
+        cluster: Cluster, caches: CacheRegistry, replicator: Replicator, coherence: NearCoherence, writes: WriteTracking,
+        pendingRemovals: PendingRemovals, lostOwners: LostOwners, plugins: Plugins
+    ) {
+        (self.cluster, self.caches, self.replicator, self.coherence, self.writes, self.pendingRemovals, self.lostOwners, self.plugins) = (
+            cluster, caches, replicator, coherence, writes, pendingRemovals, lostOwners, plugins
+        )
+    }
+
+    private func placement(of view: MembershipView) -> Placement? {
+        let members = view.placed.map { PlacementMember(id: $0.id, weight: Int($0.weight), zone: $0.zone, started: $0.started) }
+        return try? Placement.build(members: members, digest: view.digest, ranks: Self.copiesMax)
+    }
+
+    /// Builds the placement of a member list, adopts what is gained, and only then lets reads see it.
+    /// - Returns: whether keys have other owners now.
+    @discardableResult
+    package func update(view: MembershipView) -> Bool {
+        lock.withLock { _ in
+            let before = cluster.routing
+            guard before.view.map({ $0.version < view.version }) ?? true else { return false }  // an older one may come late
+            cluster.directory.follow(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
+            let hasChanged = before.view?.digest != view.digest
+            guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
+            if hasChanged { lostOwners.follow(view, after: before, now: cluster.milliseconds) }
+            publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
+            replicator.lease.update { $0.update(view, now: $1) }
+            return hasChanged
+        }
+    }
+
+    /// A new cache may want copies at ranks that none wanted before.
+    /// - Parameter isStrict: it is one that needs voters. All of them stop voting for a moment, which others are spared.
+    package func cachesChanged(isStrict: Bool) {
+        // A peer that does not listen yet places all caches when it starts to.
+        guard cluster.life.transport != nil else { return }
+        lock.withLock { _ in publish(cluster.routing, isNew: true, isForVoters: isStrict) }
+    }
+
+    private func publish(_ routing: Routing, isNew: Bool, isForVoters: Bool = true) {
+        let isChange = isNew && !cluster.isObserver
+        let effects = isChange ? replicator.decide(input(routing)) : []
+        // Under the former placement nobody votes any more when the new one is seen.
+        if isChange, isForVoters { plugins.send(.willPlace(routing)) }
+        let old = cluster.routing.placement, new = routing.placement
+        let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
+        cluster.table.publish(routing)
+
+        // Their new owners do not know who has copies. After publishing: what is asked from now on is asked of them.
+        coherence.near.suspect(moved)
+        plugins.send(.didPlace(routing, before: old, moved: moved))
+        replicator.send(effects)
+        writes.journal.tick()
+        pendingRemovals.tick()
+    }
+
+    private func input(_ routing: Routing) -> ReplicaMachine.Input {
+        let caches = caches.all
+        var copies = Set(caches.filter { $0.scheme == nil }.map(\.options.copies))
+        if copies.isEmpty { copies = [Self.defaultCopies] }
+        let voters = caches.compactMap { $0.scheme?.copies }.max() ?? 0
+        return .placement(routing.placement, present: routing.present, copies: copies.sorted(), voters: voters)
+    }
+
+    /// Others have owned this peer's slots meanwhile: what it holds may be outdated.
+    package func returned() {
+        replicator.handle(.returned)
+        writes.journal.tick(wasDeclaredDead: true)
+        coherence.near.removeAll()
+        coherence.changedEverything()
+    }
+
+    /// Continues under a new id, as a peer that owns nothing and knows no other.
+    package func startOver(as me: PeerID) {
+        lock.withLock { _ in
+            cluster.table.publish(Routing(placement: .empty, me: me, view: nil))
+            plugins.send(.newIdentity(me))
+            replicator.startOver(as: me)
+        }
+        coherence.near.removeAll()
+        guard cluster.clock.startOver() else { return }
+        // The clock has moved backwards, so old stamps would win against new writes.
+        replicator.store.forgetCacheFloors()
+        coherence.near.startOver()
+        plugins.send(.clockMovedBack)
+        writes.copies.startOver()
+        writes.fence.startOver()
+        writes.journal.startOver()
+        pendingRemovals.startOver()
+        coherence.changedEverything()
+    }
+
+    /// Adopts each new member list, until the task is cancelled.
+    package func followMembers(_ transport: PeerTransport) async {
+        for await view in transport.views {
+            guard view.digest != cluster.routing.view?.digest else {
+                update(view: view)
+                continue
+            }
+            // In a large cluster a placement takes long to build, and a rolling deploy changes the list all the time: at most a tenth of a
+            // core for it. But keys that move wait until their peers agree, so not later than that.
+            var took: Int64 = 0
+            await writes.gate.pass {
+                let began = ClusterClock.monotonicNanoseconds
+                if update(view: view) { took = ClusterClock.monotonicNanoseconds - began }
+            }
+            try? await Task.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
+        }
+    }
+
+    /// Opens the caches when other peers have been found and placed, or looked for; those of an observer while it knows a peer that holds slots.
+    /// Until cancelled.
+    package func followSearch(_ transport: PeerTransport) async {
+        guard cluster.isObserver else {
+            let isFound = await cluster.changes.wait {
+                !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
+            }
+            if isFound { replicator.lease.update { $0.join(now: $1) } }
+            return cluster.life.found(isFound)
+        }
+        while !Task.isCancelled {
+            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.life.found(true) }
+            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) { cluster.life.found(false) }
+        }
+    }
+}

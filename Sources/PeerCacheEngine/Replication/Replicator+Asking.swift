@@ -1,0 +1,174 @@
+/// What the ``ReplicaMachine`` asks other peers, and what is done with their answers.
+extension Replicator {
+    package static let questionPatience = Patience(.seconds(2))
+    /// A takeover cannot go on without its reports and pages, nor a voter without its seals. If they timed out as soon, an overloaded
+    /// member would spend all its time on answers that nobody waits for any more.
+    package static let transferPatience = Patience(.seconds(10))
+    /// Attempts to get a value that is too long for a page.
+    private static let fetchesMax = 5
+
+    package func ask(_ question: ReplicaMachine.Question, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Answer {
+        switch question {
+        case .report(let slots, let placement): await claim(PageWriter.claim(slots), placement, other)
+        case .missed(let slots, let placement): await claim(PageWriter.claim(slots, isMissed: true), placement, other)
+        case .pull(let request, let since, let placement): await pull(request, since: since, placement: placement, other, call: call)
+        case .compare(let buckets): await compare(buckets, other)
+        case .repair(let bucket): await repair(bucket, other)
+        }
+    }
+
+    private func claim(_ claim: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Answer {
+        switch await cluster.call(other, Message(.claim(placement: placement), body: claim), patience: Self.transferPatience) {
+        case .body(let report): report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
+        case .notOwner: .disagrees
+        default: .none
+        }
+    }
+
+    /// Another peer tells of a `removeAll` that this one may have missed.
+    package func clear(_ cacheName: UnsafeRawBufferPointer, upTo floor: Stamp) {
+        if cluster.clock.accepts(floor), let cache = caches[cacheName] { cache.clearHere(upTo: floor) }
+    }
+
+    package var slotExchange: SlotExchange {
+        let caches = caches.all.map {
+            SlotExchange.Cache(
+                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, scheme: $0.scheme, isReloadable: $0.isReloadable,
+                secret: $0.secret)
+        }
+        let routing = cluster.routing
+        return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: caches, now: cluster.clock.tick()) {
+            self.cluster.clock.accepts($0)
+        }
+    }
+
+    private func pull(
+        _ pull: PullRequest, since: UInt64, placement: UInt64, _ other: PeerID, call: ReplicaMachine.CallID
+    ) async -> ReplicaMachine.Answer {
+        let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)
+        let response = await cluster.call(other, Message(request, body: PageWriter.pull(pull)), patience: Self.transferPatience)
+        if case .refused(.notHolder) = response { return .notHeld }
+        if case .notOwner = response { return .disagrees }
+        guard case .body(let page) = response else { return .none }
+        // The page is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
+        var modes: [Slot: PageMode] = [:]
+        let applied = state.withLock { state -> PageResult? in
+            // The routing table tells which caches this peer holds, and is published just after the machine has moved.
+            guard cluster.routing.digest == placement else { return nil }
+            modes = state.machine.pageModes(of: call)
+            return page.withUnsafeReadableBytes { slotExchange.apply($0, asked: pull, modes: modes) }
+        }
+        guard let applied else { return .disagrees }
+        let (result, isComplete) = await finish(applied, from: other)
+        // A merge changes values without changing their owner, so nothing else would invalidate the near caches.
+        for slot in pull.slots where modes[slot]?.isDiverged == true { coherence.repaired(slot) }
+        return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
+    }
+
+    /// Fetches the values that were too large for a page, and then raises the watermarks of their buckets.
+    package func finish(_ page: PageResult, from other: PeerID) async -> (PageResult, isComplete: Bool) {
+        var result = page, isComplete = true
+        cluster.counters.add(.bytesPulled, UInt64(result.bytes))
+        for deferred in result.deferred {
+            if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
+        }
+        for floor in result.floors { store.raiseFloor(floor) }
+        return (result, isComplete)
+    }
+
+    /// Fetches a value that was too long for a page. If that fails, an older value that is stored here is dropped, as it has been replaced.
+    /// - Returns: The number of bytes fetched, or `nil` if the other peer did not answer.
+    private func fetch(_ deferred: PageResult.Deferred, from other: PeerID) async -> Int? {
+        let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
+        guard let cache = caches.byIndex[key.cache] else { return 0 }
+        let wanted = cache.key(key.bytes), hash = wanted.hash
+        var fetched = UntypedCache.Fetched.unknown
+        // Many long values can take longer than one answer may.
+        for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
+            fetched = await cache.fetch(wanted, from: other, patience: Self.questionPatience, orExpired: true)
+            guard case .unknown = fetched else { break }
+            guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { break }
+        }
+        if case .held(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
+            let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.ttl(of: found)
+            cache.takeIn(found, as: wanted, ttl: ttl)
+            return found.bytes.readableBytes
+        }
+        // Whatever still arrives for this key is older, unless the other has not answered: then the value itself may come in another way.
+        let floor = if case .unknown = fetched { stamp.predecessor } else { stamp }
+        store.raiseFloor(for: cache.id(hash), to: floor)
+        key.bytes.withUnsafeBytes { bytes in
+            guard store.wants(cache.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
+            _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
+        }
+        if case .unknown = fetched { return nil }
+        return 0
+    }
+
+    /// Runs a comparison, which skips the slots that are not comparable now.
+    ///
+    /// - Returns: `nil` if it skipped a slot on which this peer votes, so that the comparison has to be repeated. The transfer that makes
+    ///   a slot comparable again repairs only the primary-backup caches.
+    func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
+        let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
+        var hasSkippedVote = false
+        let result = body { slot in
+            let isVoting = votes.contains { $0.contains(slot, placement: digest) }
+            let isComparable = self.isComparable(slot, isVoting: isVoting)
+            if isVoting, !isComparable { hasSkippedVote = true }
+            return isComparable
+        }
+        return hasSkippedVote ? nil : result
+    }
+
+    private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Answer {
+        guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
+        if summaries.isEmpty { return .differ([]) }
+        // On a connection that takes no bytes these requests would fill the queue, and leave no room for the application's calls.
+        guard let connection = cluster.directory.connection(to: other), !connection.isStalled else { return .none }
+        let message = Message(.compare, body: PageWriter.compare(summaries))
+        guard case .body(let body) = await cluster.call(other, message, patience: Self.questionPatience),
+            let buckets = body.withUnsafeReadableBytes({ try? PageReader.differences($0) })
+        else { return .none }
+        return .differ(buckets)
+    }
+
+    private func repair(_ bucket: BucketIndex, _ other: PeerID) async -> ReplicaMachine.Answer {
+        guard let slot = Slot(index: bucket.slot) else { return .none }
+        let message = Message(.pull(), body: PageWriter.pull(PullRequest(only: bucket)))
+        guard case .body(let page) = await cluster.call(other, message, patience: Self.questionPatience),
+            let connection = cluster.directory.connection(to: other)
+        else { return .none }
+        let caches = caches.byIndex
+        var isShipped = true
+        let result = page.withUnsafeReadableBytes { bytes in
+            slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
+                guard let cache = caches[id.cache] else { return }
+                let isSent = connection.post(cache.message(.replicate(info.stamp), key: Array(key), content: Content(info, value)))
+                cluster.counters.add(isSent ? .entriesShipped : .copiesDropped)
+                isShipped = isShipped && isSent
+            }
+        }
+        guard let result else { return .none }
+        cluster.counters.add(.bytesPulled, UInt64(result.bytes))
+        guard isShipped else { return .none }
+        cluster.counters.add(.bucketsRepaired)
+        var bytes = result.bytes
+        for deferred in result.deferred { bytes += await fetch(deferred, from: other) ?? 0 }
+        coherence.repaired(slot)
+        return .repaired(bytes: bytes)
+    }
+}
+
+extension Content {
+    /// Copies a stored entry. `bytes` has its tags and its value.
+    fileprivate init(_ info: EntryInfo, _ bytes: UnsafeRawBufferPointer) {
+        let ttl = info.ttlMilliseconds.map(Duration.init(milliseconds:))
+        if info.isAbsence {
+            self = .absence(ttl: ttl ?? .zero)
+        } else {
+            let (tags, value) = info.split(bytes)
+            self.init(info.isTombstone ? .tombstone(version: SourceVersion.read(value)) : .value(value, ttl: ttl, .explicit, tags: tags))
+        }
+    }
+}

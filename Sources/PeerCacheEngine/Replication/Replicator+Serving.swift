@@ -1,0 +1,46 @@
+/// Answers the requests of other peers' replicators, in tasks, because the machine's lock can be held for long and event loops must not wait.
+extension Replicator {
+    func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
+        let reply = message.reply, asker = reply.connection.peer
+        /// If `body` returns nil, the request is refused and its sender asks again later.
+        func answerLater(_ body: @escaping @Sendable () -> [UInt8]?) {
+            callers.beside(reply.connection) { [cluster] in reply.send(body().map { .body(ByteBuffer(bytes: $0)) } ?? cluster.notOwner) }
+        }
+        do throws(WireError) {
+            switch message.request {
+            case .claim(let placement):
+                // A claim is answered only under the same placement. From then on, this peer accepts no writes for the slots that it has lost.
+                let (slots, isMissed) = try PageReader.claim(message.body), deadline = message.deadline
+                answerLater { [self] in
+                    guard cluster.routing.digest == placement else { return nil }
+                    if isMissed { handle(.missed(slots, reportedBy: asker)) }
+                    return answer(to: slots, of: asker, placement: placement, until: deadline).map { slotExchange.encode($0) }
+                }
+            case .compare:
+                let others = try PageReader.compare(message.body)
+                answerLater { [self] in
+                    comparing { PageWriter.differences(slotExchange.differences(from: others, of: asker, isComparable: $0)) }
+                }
+            case .pull(let isTakeover, let withExpired, let since, let placement):
+                let pull = try PageReader.pull(message.body)
+                guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
+                // The store may have a slot only for strict caches. A batch of it would look as if the other caches were empty.
+                callers.beside(reply.connection) { [self] in
+                    func sendable() -> PullRequest? {
+                        state.withLock { $0.machine.sendablePart(of: pull, to: asker, placement: placement) }
+                    }
+                    guard let part = sendable() else { return reply.send(cluster.notOwner) }
+                    if part.slots.isEmpty { return reply.refuse(.notHolder) }
+                    send(part, reply, withExpired: withExpired, since: since) { sendable()?.slots.count ?? 0 >= part.slots.count }
+                }
+            default: reply.refuse(.unsupported)
+            }
+        } catch { reply.refuse(.malformed) }
+    }
+
+    /// - Parameter isGood: Called after the batch has been read. If it returns false, the other peer has to ask again.
+    private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isGood: () -> Bool = { true }) {
+        guard let page = slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.refuse(.notHolder) }
+        reply.send(isGood() ? .body(ByteBuffer(bytes: page)) : .refused(.overloaded))
+    }
+}

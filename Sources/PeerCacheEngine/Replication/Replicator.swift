@@ -1,0 +1,260 @@
+/// Drives the ``ReplicaMachine``, which decides which slots of primary-backup caches this peer holds. It passes the machine placements
+/// and answers, and carries out its effects.
+package final class Replicator: Sendable {
+    package struct State: Sendable {
+        package var machine: ReplicaMachine
+        /// The slots that the store has to keep for strict caches. The `VoterDriver` maintains this, and the order does not matter.
+        package var voterSlots: [QuorumScheme: SlotSet] = [:]
+    }
+
+    /// Inputs from event loops, which must not wait for the machine's lock.
+    private struct Inbox {
+        /// Replicas, and the slots of the writes that could not be sent to them. The order does not matter.
+        var misses: [PeerID: SlotSet] = [:]
+        var demanded = SlotSet()
+        /// Calls that could not be started because too many tasks were running.
+        var failedCalls: [ReplicaMachine.CallID] = []
+        var isWakeUpScheduled = false
+    }
+
+    package let state: Lock<State>
+    /// The number of reads that are waiting for the source of a takeover.
+    let forwardedReads = Atomic(0)
+    private let inbox = Lock(Inbox())
+    /// The ``SlotAvailability`` of each slot.
+    private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
+    /// One for each slot that the ``ReplicaMachine`` has a copy of. The store may hold other slots for strict caches.
+    private let held = SlotBytes(0)
+
+    let recentReads = RecentReads()
+    package let cluster: Cluster
+    package let store: ByteStore
+    package let caches: CacheRegistry
+    package let lease: LeaseKeeper
+    package let coherence: NearCoherence
+
+    init(
+        cluster: Cluster, store: ByteStore, caches: CacheRegistry, lease: LeaseKeeper, coherence: NearCoherence,
+        configuration: ReplicaConfiguration
+    ) {
+        (self.cluster, self.store, self.caches, self.lease, self.coherence) = (cluster, store, caches, lease, coherence)
+        state = Lock(State(machine: ReplicaMachine(configuration, me: cluster.me)))
+        lease.onChange.withLock { $0 = { [weak self] in self?.wake() } }
+    }
+
+    /// Takes no lock. Requests also need the lease, so they use ``isServing(_:)`` instead.
+    package func availability(of slot: Slot) -> SlotAvailability { SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable }
+
+    /// Whether the primary-backup caches have a copy of the slot. Takes no lock.
+    func holds(_ slot: Slot) -> Bool { held[slot] != 0 }
+
+    func isComparable(_ slot: Slot, isVoting: Bool) -> Bool { state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) } }
+
+    /// The numbers of slots that have to be transferred, that are kept for a new owner, and in which a replica has missed a write.
+    package var counts: (unsettled: Int, owed: Int, dirty: Int) {
+        state.withLock { state in
+            markMisses(&state)
+            return (state.machine.unsettledCount, state.machine.owedCount, state.machine.dirtyCount)
+        }
+    }
+
+    /// Whether a replica has missed a write and has not been told yet.
+    var hasUnreportedMisses: Bool {
+        state.withLock { state in
+            markMisses(&state)
+            return state.machine.dirtyCount > 0
+        }
+    }
+
+    /// Whether other peers still need something from this one. A leaving peer asks after every change, so it stops at the first such slot.
+    package var isNeededByOthers: Bool { hasUnreportedMisses || state.withLock { $0.machine.hasOwedSlots } }
+
+    // MARK: Inputs from event loops
+
+    /// Records that a write could not be sent to a replica.
+    func missed(_ hash: UInt64, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].insert(Slot(hash: hash)) } }
+
+    func missed(_ slots: SlotSet, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].formUnion(slots) } }
+
+    /// Moves a slot that is being taken over to the front of the transfer queue, because a request is waiting for it.
+    func demand(_ slot: Slot) {
+        inbox.withLock { $0.demanded.insert(slot) }
+        wake()
+    }
+
+    /// Makes the machine handle the inbox and the lease now instead of at the next tick.
+    func wake() {
+        guard !inbox.withLock({ exchange(&$0.isWakeUpScheduled, with: true) }) else { return }
+        cluster.tasks.start { self.tick() }
+    }
+
+    private func markMisses(_ state: inout State) {
+        for (replica, slots) in inbox.withLock({ exchange(&$0.misses, with: [:]) }) {
+            for slot in slots.slots { state.machine.markDirty(slot, at: replica) }
+        }
+    }
+
+    // MARK: Inputs
+
+    /// Handles an input. Its effects on the store and on availability have been carried out when this returns.
+    package func handle(_ input: ReplicaMachine.Input) { send(decide(input)) }
+
+    /// Like ``handle(_:)``, but returns the effects for the caller to pass to ``send(_:)``.
+    func decide(_ input: ReplicaMachine.Input) -> [ReplicaMachine.Effect] {
+        let effects = state.withLock { state in
+            markMisses(&state)
+            var effects: [ReplicaMachine.Effect] = []
+            lease.reportChanges { effects += step($0, &state) }
+            return effects + step(input, &state)
+        }
+        cluster.changes.notify()
+        return effects
+    }
+
+    /// Answers a report request.
+    ///
+    /// - Parameter deadline: The monotonic time in nanoseconds at which the asker gives up.
+    /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
+    ///   time for the current ones.
+    package func answer(to slots: SlotSet, of asker: PeerID, placement: UInt64, until deadline: Int64) -> ClaimAnswer? {
+        var calls: [ReplicaMachine.Effect] = []
+        defer { send(calls) }
+        return state.withLock { state in
+            guard state.machine.digest == placement, ClusterClock.monotonicNanoseconds < deadline else { return nil }
+            markMisses(&state)
+            lease.reportChanges { calls += step($0, &state) }
+            var effects: [ReplicaMachine.Effect] = []
+            let answer = state.machine.answer(to: slots, of: asker, isEmpty: store.isBlank, into: &effects)
+            carryOut(effects, state)
+            return answer
+        }
+    }
+
+    /// Ticks until the task is cancelled.
+    package func run() async {
+        while !Task.isCancelled {
+            tick()
+
+            let isBusy = state.withLock { $0.machine.isBusy }
+            try? await Task.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+        }
+    }
+
+    private func tick() {
+        let (failedCalls, demanded) = inbox.withLock { inbox in
+            inbox.isWakeUpScheduled = false
+            return (exchange(&inbox.failedCalls, with: []), exchange(&inbox.demanded, with: SlotSet()))
+        }
+        for id in failedCalls { handle(.answered(id, .none)) }
+        handle(demanded.isEmpty ? .tick : .demand(demanded))
+    }
+
+    /// Empties the store and continues under a new peer id. No requests may be routed to this peer meanwhile.
+    package func startOver(as me: PeerID) {
+        state.withLock { state in
+            state.machine.startOver(as: me)
+            lease.startOver(as: me)
+            for slot in Slot.all {
+                store.forget(slot)
+                held[slot] = 0
+                availabilities[slot] = SlotAvailability.owner.rawValue
+            }
+        }
+    }
+
+    // MARK: Effects
+
+    private func step(_ input: ReplicaMachine.Input, _ state: inout State) -> [ReplicaMachine.Effect] {
+        var effects: [ReplicaMachine.Effect] = []
+        state.machine.handle(input, now: cluster.clock.now(), isEmpty: store.isBlank, into: &effects)
+        carryOut(effects, state)
+        return effects
+    }
+
+    private func carryOut(_ effects: [ReplicaMachine.Effect], _ state: State) {
+        if effects.isEmpty { return }
+        let caches = caches.all.filter { $0.scheme == nil }.map { (index: $0.index, copies: $0.options.copies) }
+        for effect in effects {
+            switch effect {
+            case .store(let slot, .forget):
+                held[slot] = 0
+                forget(slot, state) { $0.scheme == nil }
+            case .store(let slot, let change):
+                held[slot] = 1
+                store.apply(change, to: slot, caches: caches)
+            case .publish(let slot, let availability): availabilities[slot] = availability.rawValue
+            case .call, .synchronize: break
+            }
+        }
+    }
+
+    /// Discards a slot's entries of some caches, and frees the slot if no machine has a copy of it any more.
+    package func forget(_ slot: Slot, _ state: State, where isGone: (UntypedCache) -> Bool) {
+        guard holds(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
+            return store.forget(slot)
+        }
+        let gone = Set(caches.all.filter(isGone).map(\.index))  // Used only for lookups.
+        if !gone.isEmpty { store.forget(slot) { gone.contains($0) } }
+    }
+
+    package func send(_ effects: [ReplicaMachine.Effect]) {
+        for effect in effects {
+            switch effect {
+            case .call(let id, let question, let other):
+                let task = cluster.tasks.start { self.handle(.answered(id, await self.ask(question, of: other, call: id))) }
+                if task == nil { inbox.withLock { $0.failedCalls.append(id) } }
+            case .synchronize(let other): cluster.synchronize(with: other)
+            case .store, .publish: break
+            }
+        }
+    }
+
+    // MARK: Serving keys
+
+    func access(to hash: UInt64) -> SlotAccess { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.isHeld) }
+
+    /// Whether this peer owns the key's slot, has all of it, and holds its lease.
+    package func isServing(_ hash: UInt64) -> Bool { access(to: hash).isServing }
+
+    /// Like ``isServing(_:)``, with the shorter lease that applies to writes.
+    func acceptsWrites(_ hash: UInt64) -> Bool {
+        SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing
+    }
+
+    /// Like ``isServing(_:)``, for a request that will be retried. If this peer is still taking the slot over, it fetches that slot next.
+    package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
+        let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
+        if admission == .takingOver { demand(Slot(hash: hash)) }
+        return admission == .admitted
+    }
+
+    /// Tells the replicas which keys have been read. A notice that cannot be sent is dropped, because a key in constant use is in the next.
+    func sendRecentReads() {
+        let routing = cluster.routing, caches = caches.byIndex
+        for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.options.copies ?? 1 }) {
+            guard let cache = caches[notice.cache], let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled
+            else { continue }
+            connection.post(cache.message(.noteReads, body: notice.hashes.withUnsafeBytes { Array($0) }))
+        }
+    }
+}
+
+/// A byte for each slot, read without a lock.
+package final class SlotBytes: @unchecked Sendable {  // unchecked: the pointer never changes, and what it leads to is atomic
+    private let bytes: UnsafeMutablePointer<Atomic<UInt8>>
+
+    package init(_ first: UInt8) {
+        bytes = .allocate(capacity: Slot.count)
+        for index in 0..<Slot.count { (bytes + index).initialize(to: Atomic(first)) }
+    }
+
+    deinit {
+        bytes.deinitialize(count: Slot.count)
+        bytes.deallocate()
+    }
+
+    package subscript(_ slot: Slot) -> UInt8 {
+        get { bytes[slot.index].load(ordering: .acquiring) }
+        set { bytes[slot.index].store(newValue, ordering: .releasing) }
+    }
+}

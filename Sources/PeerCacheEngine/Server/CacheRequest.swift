@@ -1,0 +1,128 @@
+/// Another peer's request for one cache, and the ways to answer it from the store or from a load.
+///
+/// Its bytes are borrowed until the handler returns. ``key`` and ``reply`` may be kept.
+package struct CacheRequest {
+    package let message: IncomingMessage
+    package let cache: UntypedCache
+    package let callers: RemoteCallers
+    package let hash: UInt64
+
+    package init(_ message: IncomingMessage, cache: UntypedCache, callers: RemoteCallers) {
+        (self.message, self.cache, self.callers, hash) = (message, cache, callers, cache.secret.hash(message.key))
+    }
+
+    package var view: KeyView { KeyView(bytes: message.key, hash: hash) }
+    /// A copy of the key.
+    package var key: HashedKey { HashedKey(bytes: Array(message.key), hash: hash) }
+    package var reply: Reply { message.reply }
+
+    /// Answers with the stored value. Returns false without answering if there is none, or if `isGood` returned false when it was read.
+    /// - Parameters:
+    ///   - keepsNear: The caller keeps a near-cache entry, so it has to be told of changes.
+    ///   - isSmall: A value that would be sent in chunks does not count.
+    ///   - refreshes: The value is loaded again if it is due.
+    ///   - vanished: The response if a large value has gone, or is no longer good, before it is copied.
+    package func answerHeld(
+        keepsNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
+        else vanished: ResponseStatus = .absent, if isGood: @escaping @Sendable () -> Bool = { true }
+    ) -> Bool {
+        var isAnswered = false, largeBytes = 0, due: Stamp?
+        let withTags = message.wantsTags, reader = keepsNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
+        _ = cache.visitHeld(view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: withTags) {
+            info, content, near in
+            guard isGood() else { return }
+            isAnswered = true
+            if refreshes, cache.isDue(hash, info) { due = info.stamp }
+            guard content.byteCount == info.valueBytes + (withTags ? info.tagBytes : 0) else { return largeBytes = info.valueBytes }
+            content.withUnsafeBytes { bytes in
+                let (tags, value) = withTags ? info.split(bytes) : (UnsafeRawBufferPointer(start: nil, count: 0), bytes)
+                reply.send(borrowed: value, tags: tags, stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info), nearNumber: near)
+            }
+        }
+        if let due { cache.refresh(key, above: due) }
+        guard largeBytes > 0 else { return isAnswered }
+        if isSmall { return false }
+        cache.answerLarge(
+            key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: vanished, if: isGood)
+        return true
+    }
+
+    /// Answers that nothing is stored, with the key's latest known stamp. A peer that has released the slot does not know that, and refuses.
+    package func answerAbsent() {
+        reply.send(cache.holder.isHeld(hash) ? .absent(known: cache.guardStamp(view)) : .refused(.notHolder))
+    }
+
+    /// If the request reads or writes a key that a transaction has locked, queues it behind the lock and returns true.
+    func deferIfLocked(then serve: @escaping @Sendable (CacheRequest) -> Void) -> Bool {
+        let queue = cache.updateQueue
+        guard queue.hasLocks else { return false }
+        var reads: [[UInt8]] = [], write: [UInt8]?, turn: UInt64?
+        switch message.request {
+        case .get, .refresh: reads = [key.bytes]
+        case .getMany: reads = WireKeys(message.body)?.map { Array($0) } ?? []
+        case .write, .removeOlder: write = key.bytes
+        case .change(_, _, let own, _): (write, turn) = (key.bytes, own)
+        default: break
+        }
+        let locked = reads.filter(queue.blocksRead)
+        guard write.map({ queue.blocksWrite(of: $0, turn: turn) }) ?? !locked.isEmpty else { return false }
+        let deferred = DeferredMessage(message)
+        callers.start(reply) { [cache, callers, write, turn] in
+            func resume() { deferred.withMessage { serve(CacheRequest($0, cache: cache, callers: callers)) } }
+            if let write { return await queue.write(write, turn: turn, resume) }
+            for key in locked { await queue.waitToRead(key) }
+            resume()
+        }
+        return true
+    }
+}
+
+extension UntypedCache {
+    /// Answers with a large stored value. It is copied only when the connection has room for it, and not on the event loop.
+    func answerLarge(
+        _ key: HashedKey, byteCount: Int, _ reply: Reply, keepsNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
+        else vanished: ResponseStatus, if isGood: @escaping @Sendable () -> Bool = { true }
+    ) {
+        reply.connection.whenRoom(for: byteCount, answering: reply.id, isKept: false) { [self] in
+            let answer: @Sendable () -> Void = { [self] in
+                defer { reply.connection.giveBack(room: byteCount) }
+                guard let found = heldLarge(key, byteCount: byteCount, orExpired: orExpired), isGood() else {
+                    // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
+                    if vanished == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
+                    return reply.send(vanished == .absent ? .absent(known: guardStamp(key)) : .refused(vanished))
+                }
+                let near = keepsNear ? share(key, found.stamp, with: reply.connection.peer) : 0
+                reply.send(
+                    .value(found.withTags(if: withTags), nearNumber: near, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
+            }
+            if cluster.tasks.start(answer) == nil { answer() }
+        }
+    }
+
+    /// Answers with the result of a load.
+    package func answer(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {
+        switch result {
+        case .value(let loaded) where loaded.bytes.readableBytes <= reply.connection.limits.valueBytesMax:
+            reply.send(.value(Found(loaded).withTags(if: reply.acceptsTags), nearNumber: nearNumber, miss: miss))
+        case .value, .tooLong: reply.refuse(.valueTooLarge)
+        case .absent: reply.send(.absent(miss: miss))
+        case .lease(let lease): reply.send(.load(lease: lease.number, replacing: lease.old, miss: miss))
+        case .unsettled: reply.send(cluster.notOwner)
+        case .refused:
+            counters.add(.loadsRefused)
+            reply.refuse(.overloaded)
+        case .failed(let error): reply.send(Response(loadError: error))
+        }
+    }
+}
+
+extension Response {
+    init(loadError error: any Error) {
+        switch error.coded?.kind {
+        case .overloaded: self = .refused(.overloaded)
+        case .loadTimedOut: self = .timedOut(error.coded?.message ?? "")
+        case .shuttingDown: self = .refused(.shuttingDown)
+        default: self = .loadFailed("\(error)")
+        }
+    }
+}

@@ -1,0 +1,80 @@
+/// Serves the requests of other peers to empty a cache or to remove tags. The caller's side is ``ClusterRemoval``.
+struct RemovalServer: Sendable {
+    let cluster: Cluster
+    let store: ByteStore
+    let caches: CacheRegistry
+    let callers: RemoteCallers
+    let tagForwarder: TagRemovalForwarder
+
+    /// Requests with more records than this are applied in a task, because they may have to wait for a sweep of the store.
+    private static let recordsOnEventLoopMax = 64
+
+    func clear(_ message: IncomingMessage, upTo stamp: Stamp, _ scope: RemovalScope) {
+        let reply = message.reply, cache = caches[message.cache]
+        guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
+        if let cache {
+            cache.clearHere(upTo: stamp)
+            relay(tags: nil, in: cache, upTo: stamp, scope, reply)
+        }
+        let response = acknowledgement(under: scope.placement)
+        guard case .ok = response, let cache, let store = cache.backingStore else { return reply.send(response) }
+        store.clear(cache.index, upTo: stamp) { reply.send(.ok) }
+    }
+
+    func removeTags(_ message: IncomingMessage, _ scope: RemovalScope) {
+        let reply = message.reply
+        guard let removals = try? WireTagRemovals(message.body) else { return reply.refuse(.malformed) }
+        let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
+        guard cluster.clock.accepts(latest) else { return reply.refuse(.clockSkew) }
+        let cache = caches[message.cache]
+        // A forwarded request is applied at once, because it must take effect before the messages that follow it.
+        guard !removals.recipients.isEmpty else {
+            if let cache { applyForwarded(removals.records, to: cache) }
+            return reply.send(.ok)
+        }
+        let apply = { @Sendable [self] in
+            if let cache {
+                cache.removeHere(removals.records)
+                tagForwarder.forward(removals.records, of: cache, except: removals.recipients)
+                relay(tags: removals.records.map(\.tag), in: cache, upTo: latest, scope, reply)
+            }
+            reply.send(acknowledgement(under: scope.placement))
+        }
+        if removals.records.count > Self.recordsOnEventLoopMax { callers.beside(reply.connection, apply) } else { apply() }
+    }
+
+    /// Handles a `clearCache` request with tags, which is how peers of commit a5176cb remove a tag.
+    func removeLegacyTags(_ tags: [HashedTag], _ message: IncomingMessage, upTo stamp: Stamp, _ scope: RemovalScope) {
+        let reply = message.reply
+        guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
+        if let cache = caches[message.cache] {
+            let records = tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
+            cache.removeHere(records)
+            // The request does not say whom its caller contacts. A request without a placement has been forwarded already.
+            if scope.placement != 0 { tagForwarder.forward(records, of: cache) { !$0.record.hasLegacyTags } }
+            relay(tags: tags, in: cache, upTo: stamp, scope, reply)
+        } else {
+            for tag in tags { store.removeTag(tag.legacyHash, through: stamp.clock) }
+        }
+        reply.send(acknowledgement(under: scope.placement))
+    }
+
+    private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {
+        cache.removeHere(records.filter { $0.tag != .wildcard })
+        guard let missed = records.first(where: { $0.tag == .wildcard }) else { return }
+        store.removeAllTaggedValues(in: cache.index, through: missed.clock)
+        cache.near.suspect(cache: cache.index.value)
+    }
+
+    /// An observer has no links to other regions, so a member tells them on its behalf.
+    private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
+        guard reply.connection.role == .observer, !scope.isFromRegion else { return }
+        for observer in cache.observers { observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true) }
+    }
+
+    /// Acknowledges a removal only under the caller's placement. See ``ClusterRemoval``.
+    private func acknowledgement(under placement: UInt64) -> Response {
+        let digest = cluster.routing.digest
+        return RemovalRounds.mayAcknowledge(requested: placement, placement: digest) ? .ok : .notOwner(placement: digest)
+    }
+}

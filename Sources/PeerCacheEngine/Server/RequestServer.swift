@@ -1,0 +1,80 @@
+/// Dispatches the requests of other peers, on their connection's event loop.
+///
+/// A hit needs neither a task nor a copy, because the value goes from the store into the outgoing frame. Work that can take long runs in a
+/// task of ``RemoteCallers``. Requests that the engine does not know go to the plug-ins.
+struct RequestServer: MessageHandler {
+    let cluster: Cluster
+    let caches: CacheRegistry
+    let callers: RemoteCallers
+    let replicator: Replicator
+    let copies: CopyTracker
+    let coherence: NearCoherence
+    let removals: RemovalServer
+    let plugins: Plugins
+
+    func handle(_ message: IncomingMessage) {
+        let reply = message.reply
+        func request(isForOwner: Bool) -> CacheRequest? { callers.accept(message, isForOwner: isForOwner) }
+        switch message.request {
+        case .get, .getMany, .refresh, .write, .writeMany, .removeOlder, .look, .change, .endTurn:
+            if let request = request(isForOwner: true), !request.deferIfLocked(then: Self.serve) { Self.serve(request) }
+        case .getFromReplica, .fetch: if let request = request(isForOwner: false) { Self.serve(request) }
+        case .replicate(let stamp): if let request = request(isForOwner: false) { request.cache.owner.applyAsReplica(request, stamp) }
+        case .endLease(let lease, let replaced, let outcome): request(isForOwner: false)?.endLease(lease, replacing: replaced, outcome)
+        case .inspect: if let request = request(isForOwner: false) { reply.send(.inspected(request.cache.inspect(request.key))) }
+        case .listKeys(let placement): request(isForOwner: true)?.listKeys(under: placement)
+        case .clear(let stamp, let scope): removals.clear(message, upTo: stamp, scope)
+        case .removeTags(let scope): removals.removeTags(message, scope)
+        case .removeLegacyTags(let tags, let stamp, let scope): removals.removeLegacyTags(tags.tags, message, upTo: stamp, scope)
+        case .claim, .pull, .compare: replicator.serve(message, callers)
+        case .readClock: reply.send(.clock(copiedThrough: copies.copiedThrough))
+        case .renewLease:
+            let routing = cluster.routing, isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
+            reply.send(isGranted ? .ok : .notOwner(placement: routing.digest))
+        case .noteReads:
+            if let cache = caches[message.cache] { cache.store.noteReads(message.body, in: cache.index) }
+            reply.send(.ok)
+        default: if !plugins.all.contains(where: { $0.answer(message) }) { reply.refuse(.unsupported) }
+        }
+    }
+
+    private static func serve(_ request: CacheRequest) {
+        let owner = request.cache.owner
+        switch request.message.request {
+        // Even a strict cache gets this, from a peer that still has it as a primary-backup cache during a deploy.
+        case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
+        case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
+        case .get(let loader, _, let keepsNear): owner.serveGet(request, loadedBy: loader, keepsNear: keepsNear)
+        case .getMany(let keepsNear): owner.serveGetMany(request, keepsNear: keepsNear)
+        case .getFromReplica(let allowsExpired): owner.serveAsReplica(request, allowsExpired: allowsExpired)
+        case .fetch(let allowsExpired, let onlyIfSmall):
+            request.cache.counters.add(.served)
+            if !request.answerHeld(orExpired: allowsExpired, isSmall: onlyIfSmall) { request.answerAbsent() }
+        case .write(let begun, let fence, let keepsNear): owner.serveWrite(request, begun: begun, fence: fence, keepsNear: keepsNear)
+        case .writeMany(let begun, let fence, let ttl, let jitter, let isRemoval):
+            owner.serveWriteMany(request, begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
+        case .look(let isReadOnly, let wantsTurn): owner.serveLook(request, isReadOnly: isReadOnly, wantsTurn: wantsTurn)
+        case .change(_, let expected, let turn, let kept):
+            owner.serveChange(request, after: Look(found: nil, guardStamp: expected, turn: turn), keeping: kept)
+        case .endTurn(let turn): request.cache.updateQueue.end(request.key.bytes, turn)
+        default: request.reply.refuse(.incompatible)
+        }
+    }
+
+    func cancelled(requestID: UInt64, on connection: PeerConnection) { callers.cancelled(requestID: requestID, on: connection) }
+
+    func invalidated(_ invalidation: WireInvalidation, by other: PeerID) { coherence.received(invalidation, from: other) }
+
+    func opened(_ connection: PeerConnection) {
+        plugins.send(.connectionOpened(connection))
+        removals.tagForwarder.opened(connection)
+    }
+
+    func closed(_ connection: PeerConnection) {
+        removals.tagForwarder.closed(connection)
+        callers.closed(connection)
+        guard !connection.hasEndedInOrder else { return }
+        coherence.closed(to: connection.peer)
+        copies.lost(to: connection.peer)
+    }
+}

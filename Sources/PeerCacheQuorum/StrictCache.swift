@@ -1,0 +1,274 @@
+internal import PeerCacheEngine
+
+/// A strict cache: every peer reads and writes with a quorum of the key's voters; only loads go to the owner
+/// (`Protocol.md, "Strict caches"`).
+struct StrictCache: Consistency, KeyHolder {
+    let cache: UntypedCache
+    /// Of this peer.
+    let votes: VoteTable
+    var cluster: Cluster { cache.cluster }
+    var scheme: QuorumScheme { votes.scheme }
+
+    // MARK: Attempts
+
+    private static let pauseMin = Duration.milliseconds(5), pauseMax = Duration.milliseconds(100)
+
+    private func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
+        let holders = routing.holders(hash, copies: scheme.copies)
+        return holders.contains(cluster.me) ? [cluster.me] + holders.filter { $0 != cluster.me } : holders
+    }
+
+    private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.requestPatience.nanoseconds }
+
+    /// Tries with the voters of now, until there is a result or the time is over: then nil.
+    private func untilAgreed<R>(
+        on hash: UInt64, deadline: Int64, _ attempt: (Routing, [PeerID]) async throws -> R?
+    ) async throws -> R? {
+        var pause = Self.pauseMin
+        while true {
+            let routing = cluster.routing, voters = voters(of: hash, routing)
+            if cluster.isObserver { await cluster.reach(voters) }
+            if voters.count >= scheme.votersMin, let result = try await attempt(routing, voters) { return result }
+            guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
+            // The peers do not agree on the voters yet.
+            try await Task.sleep(for: pause)
+            pause = min(pause * 2, Self.pauseMax)
+        }
+    }
+
+    private func noQuorum(to what: String) -> EngineError {
+        EngineError(
+            .quorumUnavailable,
+            "cache \"\(cache.name)\": too few of the key's \(scheme.copies) voters can be reached to \(what); nothing happened")
+    }
+
+    // MARK: Reads
+
+    func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
+        guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else {
+            cache.trail.note(key.hash, .absent, .ownerLost)
+            if cache.loader != nil || offers { return try await cache.loadHere(key, offers: offers) }
+            throw noQuorum(to: "read")
+        }
+        guard case .miss(let known) = outcome else {
+            guard case .hit(let found) = outcome else { return .found(nil) }
+            if cache.isDue(key.hash, found) { askToRefresh(key, found.stamp) }
+            return .found(found)
+        }
+        // Voters do not say why.
+        cache.trail.note(key.hash, .absent)
+        guard cache.loader != nil || offers else { return .found(nil) }
+        let routing = cluster.routing
+        guard let owner = routing.owner(key.hash) else { return try await loadHere(key, known: known, offers: offers) }
+        if owner == cluster.me {
+            if let result = try cache.result(of: await cache.joinLoad(key, known: known, offers: offers)) { return result }
+            return try await loadHere(key, known: known, offers: offers)
+        }
+        let message = cache.message(.get(loadedBy: offers ? .caller : .owner, known: known), key: key.bytes)
+        let response = await cluster.call(owner, message, patience: cache.loadPatience, leavesSilent: true)
+        cache.trail.note(key.hash, ifMissed: response)
+        switch response {
+        case .value(let found, _, _): return .found(found)
+        case .absent: return .found(nil)
+        case .load(let number, let old, let miss): return .lease(LoadLease(lender: .at(owner), number: number, old: old, miss: miss))
+        case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
+            cache.trail.note(key.hash, .absent, .ownerLost)
+            fallthrough
+        case .notOwner, .noLoader, .refused(.valueTooLarge), .refused(.shuttingDown):
+            return try await loadHere(key, known: known, offers: offers)
+        default: throw cache.error(of: response, from: owner)
+        }
+    }
+
+    /// The loader of this process, as the owner does not answer. If it fails, the expired value of a voter, if it is the newest by what the
+    /// quorum said.
+    private func loadHere(_ key: HashedKey, known: Stamp, offers: Bool) async throws -> ReadOutcome {
+        do { return try await cache.loadHere(key, offers: offers) } catch {
+            guard cache.afterlife > 0 else { throw error }
+            for voter in voters(of: key.hash, cluster.routing) {
+                var found: Found?
+                if voter == cluster.me {
+                    found = cache.held(key, orExpired: true)
+                } else if case .held(let held) = await cache.fetch(key, from: voter, patience: cluster.requestPatience, orExpired: true) {
+                    found = held
+                }
+                guard let found, found.stamp == known else { continue }
+                if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
+                return .found(found)
+            }
+            throw error
+        }
+    }
+
+    /// Without a quorum nothing says that it is the newest.
+    func expired(_ key: HashedKey) async -> Found? { nil }
+
+    /// It is time to load a value again that was read: its owner does that, for all who ask.
+    private func askToRefresh(_ key: HashedKey, _ stamp: Stamp) {
+        guard let owner = cluster.routing.owner(key.hash) else { return }
+        if owner == cluster.me { return cache.refresh(key, above: stamp) }
+        cluster.post(cache.message(.refresh(above: stamp), key: key.bytes), to: owner)
+    }
+
+    /// A quorum has told the reader the newest stamp: only a value with that one may stand in.
+    func recall(_ key: HashedKey, known: Stamp) -> Recalled? {
+        guard key.withView(cache.heldInfo)?.stamp == known, let recalled = cache.recall(key) else { return nil }
+        if case .value(let found) = recalled, found.stamp != known { return nil }
+        return recalled
+    }
+
+    /// Voters answer for one key at a time.
+    func readMany(_ keys: KeyList) async throws -> [ManyAnswer] { Array(repeating: .open, count: keys.count) }
+
+    /// One holder alone knows nothing for sure.
+    func mayUseHeld(_ hash: UInt64) -> Bool { false }
+
+    func readHeld(_ key: HashedKey) async throws -> Found? {
+        guard let (outcome, _) = try await readByQuorum(key, answersMin: scheme.readFrom) else { throw noQuorum(to: "read") }
+        return if case .hit(let found) = outcome { found } else { nil }
+    }
+
+    /// Reads until a quorum has answered.
+    /// - Parameter answersMin: voters that must have answered before the key counts as missed.
+    /// - Returns: nil when there was no quorum in time.
+    private func readByQuorum(
+        _ key: HashedKey, answersMin: Int
+    ) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
+        let deadline = quorumDeadline
+        return try await untilAgreed(on: key.hash, deadline: deadline) { routing, voters in
+            let read = QuorumRead(scheme, voters: voters.count, answersMin: answersMin)
+            let outcome = await QuorumCall(
+                self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline
+            ).run()
+            return switch outcome {
+            case .hit, .miss: (outcome, routing.digest)
+            case .cancelled: throw CancellationError()
+            case .noQuorum, .stored, .forgotten: nil
+            }
+        }
+    }
+
+    // MARK: Loads at the owner
+
+    /// The lease is told to so many voters that each later write mints above it; what is loaded is stored only under the placement of the lease.
+    func findOrLoad(_ key: HashedKey, lease: Lease) async -> LoadResult {
+        var stamp = lease.stamp
+        do {
+            for _ in 0..<5 {
+                // Every frame carries this peer's clock, which is at or above the lease.
+                guard let (outcome, placement) = try await readByQuorum(key, answersMin: scheme.leaseQuorum) else { break }
+                switch outcome {
+                case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))
+                case .miss(let highest) where highest >= stamp: stamp = cluster.mint(above: highest)
+                default:
+                    return await cache.askSource(key, lease: lease.stamp, storedAs: stamp) {
+                        newest(key, outcome)
+                    } fill: {
+                        await fill($0, to: key, stamp, placement: placement)
+                    } ?? .absent
+                }
+            }
+            // There is no quorum, or the key is written all the time: what is loaded would be outdated at once.
+            return await cache.askSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .unsettled
+        } catch { return .failed(error) }
+    }
+
+    /// What is replaced: the value that a quorum found, or the expired one that it knows nothing newer than.
+    private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> Found? {
+        switch outcome {
+        case .hit(let found): found
+        case .miss(let known): if case .value(let found) = recall(key, known: known) { found } else { nil }
+        default: nil
+        }
+    }
+
+    private func fill(_ content: Content, to key: HashedKey, _ lease: Stamp, placement: UInt64) async -> Bool {
+        let routing = cluster.routing, voters = voters(of: key.hash, routing)
+        guard routing.digest == placement else { return false }
+        let write = QuorumWrite(scheme, voters: voters.count, stamp: lease)
+        let outcome = await QuorumCall(
+            self, key, .write(write, content), voters: voters, placement: placement, deadline: quorumDeadline
+        ).run()
+        if case .stored = outcome { return true }
+        cache.counters.add(.fillsForgotten)
+        return false
+    }
+
+    // MARK: Writes
+
+    /// One stamp for the whole write, whatever changes meanwhile: a second one could bring it back over a later write.
+    func write(_ content: Content, to key: HashedKey) async throws -> Written {
+        let deadline = quorumDeadline
+        var minted: Stamp?
+        let stored = try await untilAgreed(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
+            let write = QuorumWrite(scheme, voters: voters.count, stamp: minted)
+            let outcome = await QuorumCall(
+                self, key, .write(write, content), voters: voters, placement: routing.digest, deadline: deadline
+            ).run()
+            switch outcome {
+            case .stored(let stamp): return stamp
+            case .forgotten:
+                throw EngineError(
+                    .indeterminate,
+                    "cache \"\(cache.name)\": fewer than \(scheme.ackedBy) of the key's voters kept the value (no room, its time is over, or the "
+                        + "cache is not registered there); the value, what was before, or none may be read")
+            case .noQuorum(let stamp): minted = stamp ?? minted
+            case .cancelled: throw CancellationError()
+            case .hit, .miss: break
+            }
+            return nil
+        }
+        if let stored {
+            cache.dropNear(key, below: stored)
+            return Written(stamp: stored, isCacheable: false)
+        }
+        if minted == nil { throw noQuorum(to: "write") }
+        throw EngineError(
+            .indeterminate,
+            "fewer than \(scheme.ackedBy) voters confirmed the write in time; it may take effect now, later or never")
+    }
+
+    /// A write follows a read of several voters, and another one can come between: none of them could tell.
+    func change<Result>(_ key: HashedKey, _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
+        throw cache.cannotChange
+    }
+
+    // MARK: This peer
+
+    func isHeld(_ hash: UInt64) -> Bool { cache.store.isHeld(Slot(hash: hash)) }
+
+    /// As another peer's `read`. Nil: this peer does not vote.
+    func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> Known? {
+        guard votes.contains(key.slot, placement: placement) else { return nil }
+        var known: Known
+        if withValue, let found = cache.held(key) {
+            known = Known(.init(guardStamp: found.stamp, isHeld: true, hasValue: true, version: cache.version(of: found)), found: found)
+        } else {
+            known = Known(key.withView { self.known($0) }, found: nil)
+        }
+        return votes.contains(key.slot, placement: placement) ? known : nil
+    }
+
+    /// As another peer's `store`. Nil: it does not count.
+    func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
+        let tookPart = votes.contains(key.slot, placement: placement)
+        let result = key.withView { key in content.withView { store($0, to: key, stamp: stamp) } }
+        return tookPart && votes.contains(key.slot, placement: placement) ? ResponseStatus(result) : nil
+    }
+
+    /// What the own store knows of a key.
+    func known(_ key: KeyView) -> QuorumRead.Answer {
+        guard let info = cache.store.heldWithVersion(cache.id(key.hash), key.bytes.bytes) else {
+            return .init(guardStamp: cache.guardStamp(key), isHeld: false)
+        }
+        return .init(
+            guardStamp: info.stamp, isHeld: true,
+            isTombstone: info.isTombstone || cluster.isOver(info.fresh(cache.afterlife).expiry), version: info.sourceVersion)
+    }
+
+    /// Takes in a write with its stamp.
+    func store(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
+        defer { cache.dropNear(key, below: cache.nearLimit(key.hash, stamp)) }
+        return cache.apply(content, to: key, stamp: stamp)
+    }
+}

@@ -1,0 +1,61 @@
+package import PeerCacheEngine
+
+/// The slots on which this peer votes for the strict caches of one scheme. The ``VoterDriver`` publishes them, and requests read them
+/// without a lock.
+package final class VoteTable: Votes {
+    package let scheme: QuorumScheme
+    private let digest = Atomic<UInt64>(0)
+    private let slots = SlotBytes(0)
+
+    init(_ scheme: QuorumScheme) { self.scheme = scheme }
+
+    /// Whether this peer votes on a slot under a placement. Check it both before and after casting a vote, because a peer that sealed
+    /// this one in between would not learn of the vote.
+    package func contains(_ slot: Slot, placement: UInt64) -> Bool {
+        digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
+    }
+
+    /// - Parameter before: The slots that were published last.
+    package func replace(_ before: SlotSet, by voting: SlotSet, placement: UInt64) {
+        var gone = before, new = voting
+        gone.subtract(voting)
+        new.subtract(before)
+        for slot in gone.slots { slots[slot] = 0 }
+        digest.store(placement, ordering: .sequentiallyConsistent)
+        for slot in new.slots { slots[slot] = 1 }
+    }
+
+    package func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder { StrictCache(cache: cache, votes: self) }
+
+    /// Loads a key for a reader that has found nothing at the voters, or sends a value that was too long for a transfer batch.
+    package func serve(_ request: CacheRequest) {
+        let cache = request.cache, reply = request.reply, routing = cache.cluster.routing
+        /// Refuses the request, unless this peer owns the key and somebody can load it.
+        func mayLoad(offers: Bool, known: Stamp) -> Bool {
+            if !routing.isOwned(request.hash) {
+                reply.send(.notOwner(placement: routing.digest))
+            } else if cache.loader == nil, !offers {
+                reply.send(.noLoader(miss: cache.missReason(request.key)))
+            } else if !cache.cluster.clock.accepts(known) {
+                reply.refuse(.clockSkew)
+            } else {
+                return true
+            }
+            return false
+        }
+        switch request.message.request {
+        case .get(let loader, let known, _):
+            guard mayLoad(offers: loader == .caller, known: known) else { return }
+            cache.counters.add(.served)
+            let key = request.key, miss = cache.missReason(key)
+            request.callers.joinLoad(key, of: cache, known: known, for: reply, offers: loader == .caller) {
+                cache.answer(reply, with: $0, miss: miss)
+            }
+        case .refresh(let stamp): if mayLoad(offers: false, known: stamp) { cache.refresh(request.key, above: stamp) }
+        case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
+            if !request.answerHeld(orExpired: allowsExpired) { request.answerAbsent() }
+        case .getMany: reply.refuse(.unsupported)
+        default: reply.refuse(.incompatible)
+        }
+    }
+}

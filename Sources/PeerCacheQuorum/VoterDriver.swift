@@ -1,0 +1,267 @@
+package import PeerCacheEngine
+
+/// Drives one ``VoterMachine`` for each scheme of strict caches: it passes them placements and answers, and carries out their effects.
+///
+/// The machines can compute for seconds if members change faster than the voters can follow, or if slots have lost their quorum. They
+/// therefore have their own lock and run on their own queue, so that neither primary-backup caches nor the application's tasks wait
+/// for them. Only a placement change waits for the step in progress. The lock is taken before the ``Replicator``'s, never after it.
+package final class VoterDriver: Plugin {
+    /// The machine of one scheme.
+    package struct Voter: Sendable {
+        package let votes: VoteTable
+        package var machine: VoterMachine
+        /// The slots that ``votes`` was given last.
+        var published = SlotSet()
+    }
+
+    package struct State: Sendable {
+        package var me: PeerID
+        package var voters: [Voter] = []
+    }
+
+    /// A summary of the machines, for callers that must not wait for them.
+    private struct Summary {
+        var votes: [VoteTable] = []
+        var silentCount = 0
+        var owedCount = 0
+        var isBusy = false
+    }
+
+    /// The maximum number of schemes at one peer.
+    package static let schemesMax = 8
+    /// The maximum number of seal requests that wait for the queue.
+    static let maxQueuedSeals = 1_024
+
+    package let state: Lock<State>
+    private let configuration: VoterConfiguration
+    private let summary = Lock(Summary())
+    private let executor = QueueExecutor(label: "peercache.voters")
+    /// A transfer takes many round trips, and each would otherwise wait behind all queued seals.
+    private let transferExecutor = QueueExecutor(label: "peercache.voters.transfers")
+    private let queuedSeals = Atomic(0)
+    private let isTickScheduled = Atomic(false)
+
+    /// The effects of a new placement, which are held back until it has been published.
+    private let placementEffects = Lock<[(QuorumScheme, [VoterMachine.Effect])]>([])
+    private let schemeAdded = ChangeSignal()
+    package let cluster: Cluster
+    package let caches: CacheRegistry
+    package let replicator: Replicator
+    private let wantsPlacement: @Sendable () -> Void
+
+    /// - Parameter wantsPlacement: Has the current placement passed to the machines again. It is called in a task of its own.
+    package init(
+        cluster: Cluster, caches: CacheRegistry, replicator: Replicator, configuration: VoterConfiguration,
+        wantsPlacement: @escaping @Sendable () -> Void
+    ) {
+        (self.cluster, self.caches, self.replicator) = (cluster, caches, replicator)
+        (self.configuration, self.wantsPlacement) = (configuration, wantsPlacement)
+        state = Lock(State(me: cluster.me))
+    }
+
+    // MARK: Schemes
+
+    /// Returns the votes of a scheme, and adds the scheme if it is new. Returns `nil` if there are too many schemes.
+    package func votes(of scheme: QuorumScheme) -> VoteTable? { knownVotes(of: scheme) ?? state.withLock { add(scheme, to: &$0) } }
+
+    /// Returns the votes of a scheme without waiting for the machines, or `nil` if the scheme has not been added.
+    func knownVotes(of scheme: QuorumScheme) -> VoteTable? { summary.withLock { $0.votes.first { $0.scheme == scheme } } }
+
+    private func add(_ scheme: QuorumScheme, to state: inout State) -> VoteTable? {
+        if let known = knownVotes(of: scheme) { return known }
+        guard state.voters.count < Self.schemesMax else { return nil }
+        let votes = VoteTable(scheme)
+        state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, scheme: scheme, me: state.me)))
+        summarize(state)
+        schemeAdded.notify()
+        return votes
+    }
+
+    // MARK: Progress
+
+    /// The number of slots on which this peer should vote but does not yet.
+    package var silentCount: Int { summary.withLock { $0.silentCount } }
+
+    /// The number of slots that this peer keeps only until all of their new voters vote.
+    package var owedCount: Int { summary.withLock { $0.owedCount } }
+
+    /// Whether the machines need a tick every few milliseconds.
+    var isBusy: Bool { summary.withLock { $0.isBusy } }
+
+    private func summarize(_ state: State) {
+        let new = Summary(
+            votes: state.voters.map(\.votes), silentCount: state.voters.reduce(0) { $0 + $1.machine.silentCount },
+            owedCount: state.voters.reduce(0) { $0 + $1.machine.owedCount }, isBusy: state.voters.contains { $0.machine.isBusy })
+        summary.withLock { $0 = new }
+    }
+
+    // MARK: Inputs
+
+    package func handle(_ event: PluginEvent) {
+        switch event {
+        case .willPlace(let routing):
+            // When this returns, the peer no longer votes under the previous placement.
+            let input = VoterMachine.Input.placement(routing.placement, present: routing.present)
+            let effects = state.withLock { state in state.voters.indices.map { (state.voters[$0].votes.scheme, step(input, $0, &state)) } }
+            placementEffects.withLock { $0 = effects }
+        case .didPlace: for (scheme, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, scheme) }
+        case .newIdentity(let me): startOver(as: me)
+        default: break
+        }
+    }
+
+    package func run() async {
+        await schemeAdded.wait { summary.withLock { !$0.votes.isEmpty } }
+        while !Task.isCancelled {
+            tick()
+            try? await Task.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+        }
+    }
+
+    /// Schedules a tick of the machines, unless one is still waiting for the queue.
+    package func tick() {
+        let schemes = summary.withLock { $0.votes.map(\.scheme) }
+        guard !schemes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
+        executor.execute { [self] in
+            self.isTickScheduled.store(false, ordering: .relaxed)
+            if cluster.tasks.isStopped { return }
+            for scheme in schemes { self.handle(.tick, scheme) }
+            self.cluster.changes.notify()  // A leaving peer waits for `owedCount`.
+        }
+    }
+
+    /// Answers another peer's seal request on the queue.
+    ///
+    /// - Parameters:
+    ///   - deadline: The monotonic time in nanoseconds at which the asker gives up and asks again. If expired requests were answered,
+    ///     a backlog would never shrink.
+    ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
+    package func answer(
+        _ seal: Seal, _ scheme: QuorumScheme, until deadline: Int64,
+        completion: @escaping @Sendable (SealAnswer?) -> Void
+    ) {
+        guard queuedSeals.add(1, ordering: .relaxed).newValue <= Self.maxQueuedSeals else {
+            queuedSeals.subtract(1, ordering: .relaxed)
+            return completion(nil)
+        }
+        executor.execute {
+            self.queuedSeals.subtract(1, ordering: .relaxed)
+            completion(ClusterClock.monotonicNanoseconds < deadline ? self.answer(seal, scheme) : nil)
+        }
+    }
+
+    private func answer(_ seal: Seal, _ scheme: QuorumScheme) -> SealAnswer? {
+        let (answer, isNew): (SealAnswer?, Bool) = state.withLock { state in
+            guard let position = state.voters.firstIndex(where: { $0.votes.scheme == scheme }) else {
+                return (nil, add(scheme, to: &state) != nil)
+            }
+            return (state.voters[position].machine.answer(seal), false)
+        }
+        // A peer without such caches votes too, because it holds their watermarks. It answers when it is asked again.
+        if isNew { cluster.tasks.start { self.wantsPlacement() } }
+        return answer
+    }
+
+    /// Resets the machines for a new peer id.
+    package func startOver(as me: PeerID) {
+        state.withLock { state in
+            state.me = me
+            for position in state.voters.indices {
+                state.voters[position].machine.startOver(as: me)
+                publish(SlotSet(), &state.voters[position])
+            }
+            summarize(state)
+            replicator.state.withLock { $0.voterSlots = [:] }
+        }
+    }
+
+    private func handle(_ input: VoterMachine.Input, _ scheme: QuorumScheme) {
+        let effects = state.withLock { state in
+            state.voters.firstIndex { $0.votes.scheme == scheme }.map { step(input, $0, &state) } ?? []
+        }
+        send(effects, scheme)
+    }
+
+    // MARK: Effects
+
+    private func step(_ input: VoterMachine.Input, _ position: Int, _ state: inout State) -> [VoterMachine.Effect] {
+        var effects: [VoterMachine.Effect] = []
+        state.voters[position].machine.handle(input, now: cluster.clock.now(), into: &effects)
+        if case .placement = input { publish(SlotSet(), &state.voters[position]) }
+        if !effects.isEmpty {
+            // Both kinds of cache share the store's slots, so changes to those are serialized by the replicator's lock.
+            replicator.state.withLock { carryOut(effects, &state.voters[position], &$0) }
+        }
+        summarize(state)
+        return effects
+    }
+
+    private func carryOut(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
+        let scheme = voter.votes.scheme
+        replicas.voterSlots[scheme] = voter.machine.held
+        for effect in effects {
+            switch effect {
+            case .adopt(let slot): replicator.store.enter(slot, caches.all.filter { $0.scheme == scheme }.map(\.index))
+            case .forget(let slot): replicator.forget(slot, replicas) { $0.scheme == scheme }
+            case .reset(let slot):
+                // All earlier writes are below the new watermark, so reads of them are misses.
+                let stamp = cluster.mint(above: .zero)
+                let gone = Set(caches.all.filter { $0.scheme == scheme }.map(\.index))  // Used only for lookups.
+                for bucket in BucketIndex.all(of: slot) {
+                    let floor = { (cache: CacheIndex) in gone.contains(cache) ? stamp : .zero }
+                    replicator.store.dropOutdated(bucket, now: cluster.clock.tick(), below: floor)
+                    replicator.store.raiseFloor(of: bucket, to: stamp, gathered: floor)
+                }
+            case .votes(let slots):
+                let caches = caches.byIndex
+                var new = slots
+                new.subtract(voter.published)
+                for slot in new.slots { replicator.store.settle(slot) { caches[$0]?.scheme == scheme } }
+                publish(slots, &voter)
+            case .call, .synchronize: break
+            }
+        }
+    }
+
+    private func publish(_ slots: SlotSet, _ voter: inout Voter) {
+        voter.votes.replace(voter.published, by: slots, placement: voter.machine.placement.digest)
+        voter.published = slots
+    }
+
+    private func send(_ effects: [VoterMachine.Effect], _ scheme: QuorumScheme) {
+        for effect in effects {
+            switch effect {
+            case .call(let id, let question, let other):
+                let executor = if case .pull = question { transferExecutor } else { executor }
+                let task = cluster.tasks.start(on: executor) {
+                    self.handle(.answered(id, await self.ask(question, scheme, of: other)), scheme)
+                }
+                // Too many tasks are running, so the machine has to ask again later.
+                if task == nil { handle(.answered(id, .none), scheme) }
+            case .synchronize(let other): cluster.synchronize(with: other)
+            case .adopt, .forget, .votes, .reset: break
+            }
+        }
+    }
+
+    private func ask(_ question: VoterMachine.Question, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Answer {
+        switch question {
+        case .seal(let seal):
+            let message = Message(.seal(placement: seal.placement), body: PageWriter.seal(seal, scheme))
+            let response = await cluster.call(other, message, patience: Replicator.transferPatience)
+            if case .notOwner = response { return .disagrees }
+            guard case .body(let body) = response else { return .none }
+            let answer = body.withUnsafeReadableBytes { bytes in
+                try? PageReader.sealAnswer(bytes, floor: replicator.clear, tags: replicator.slotExchange.takeLegacyTagRemovals)
+            }
+            return answer.map { .sealed($0) } ?? .none
+        case .pull(let pull):
+            let message = Message(.pull(allowsExpired: true), body: PageWriter.pull(pull))
+            guard case .body(let body) = await cluster.call(other, message, patience: Replicator.questionPatience),
+                let page = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, asked: pull, scheme: scheme) })
+            else { return .none }
+            let (result, _) = await replicator.finish(page, from: other)
+            return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
+        }
+    }
+}

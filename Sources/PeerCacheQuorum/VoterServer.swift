@@ -1,0 +1,104 @@
+// PeerCacheQuorum implements strict caches (`Protocol.md, "Strict caches"`). ``StrictCache`` reads and writes with a quorum,
+// ``VoterServer`` answers as a voter, and ``VoterDriver`` decides on which slots this peer votes.
+
+package import PeerCacheEngine
+
+/// Answers the requests that this peer gets as a voter.
+package struct VoterServer: Plugin {
+    private struct Ballot {
+        let reply: Reply
+        /// Nil if the cache is not registered here. This peer still votes, because it has the eviction watermarks of the cache's keys.
+        let cache: UntypedCache?
+        let hash: UInt64
+        let votes: VoteTable
+        let placement: UInt64
+
+        /// Check this both before and after casting a vote.
+        var takesPart: Bool { votes.contains(Slot(hash: hash), placement: placement) }
+    }
+
+    private let voters: VoterDriver
+    private let callers: RemoteCallers
+    private let hashKey: HashKey
+    private var cluster: Cluster { voters.cluster }
+
+    package init(voters: VoterDriver, callers: RemoteCallers, hashKey: HashKey) {
+        (self.voters, self.callers, self.hashKey) = (voters, callers, hashKey)
+    }
+
+    package func answer(_ message: IncomingMessage) -> Bool {
+        switch message.request {
+        case .quorumRead(let scheme, let placement, let value):
+            if let ballot = ballot(message, scheme, placement) { read(message, value, ballot) }
+        case .quorumStore(let scheme, let placement, let stamp):
+            if let ballot = ballot(message, scheme, placement) { store(message, stamp, ballot) }
+        case .seal(let placement): seal(message, under: placement)
+        default: return false
+        }
+        return true
+    }
+
+    /// Returns nil after refusing a request on which this peer cannot vote.
+    private func ballot(_ message: IncomingMessage, _ scheme: QuorumScheme?, _ placement: UInt64) -> Ballot? {
+        let reply = message.reply, cache = voters.caches[message.cache]
+        guard let scheme, cache.map({ $0.takes(types: message.fingerprint) && $0.scheme == scheme }) ?? true else {
+            reply.refuse(scheme == nil ? .malformed : .incompatible)
+            return nil
+        }
+        guard let votes = voters.knownVotes(of: scheme) else {
+            reply.send(abstention(under: placement))
+            return nil
+        }
+        let secret = cache?.secret ?? hashKey.hashSecret(cache: String(decoding: message.cache, as: UTF8.self))
+        cache?.counters.add(.served)
+        return Ballot(reply: reply, cache: cache, hash: secret.hash(message.key), votes: votes, placement: placement)
+    }
+
+    /// This peer is not a voter under the caller's placement, because it has another one or is not ready.
+    private func abstention(under placement: UInt64) -> Response {
+        let digest = cluster.routing.digest
+        return digest == placement ? .refused(.abstained) : .notOwner(placement: digest)
+    }
+
+    private func read(_ message: IncomingMessage, _ value: Request.WantedValue, _ ballot: Ballot) {
+        guard ballot.takesPart else { return ballot.reply.send(abstention(under: ballot.placement)) }
+        guard let cache = ballot.cache else {
+            // Vote as if every entry had been evicted.
+            return cast(.vote(.init(guardStamp: voters.replicator.store.floor(of: BucketIndex(hash: ballot.hash)), isHeld: false)), ballot)
+        }
+        let request = CacheRequest(message, cache: cache, callers: callers)
+        if value != .none, request.answerHeld(isSmall: value == .ifSmall, else: .abstained, if: { ballot.takesPart }) { return }
+        cast(.vote(StrictCache(cache: cache, votes: ballot.votes).known(request.view)), ballot)
+    }
+
+    private func store(_ message: IncomingMessage, _ stamp: Stamp, _ ballot: Ballot) {
+        guard cluster.clock.accepts(stamp) else {
+            cluster.counters.add(.clockSkew)
+            return ballot.reply.refuse(.clockSkew)
+        }
+        // A newer entry is stored even if that does not count as a vote.
+        let tookPart = ballot.takesPart
+        var result = WriteResult.forgotten
+        if let cache = ballot.cache {
+            result = StrictCache(cache: cache, votes: ballot.votes).store(
+                message.content, to: KeyView(bytes: message.key, hash: ballot.hash), stamp: stamp)
+        } else {
+            voters.replicator.store.raiseFloor(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
+        }
+        cast(tookPart ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement), ballot)
+    }
+
+    private func cast(_ vote: Response, _ ballot: Ballot) {
+        ballot.reply.send(ballot.takesPart ? vote : abstention(under: ballot.placement))
+    }
+
+    private func seal(_ message: IncomingMessage, under placement: UInt64) {
+        let reply = message.reply, replicator = voters.replicator
+        guard let (seal, scheme) = try? PageReader.seal(message.body, placement: placement) else { return reply.refuse(.malformed) }
+        voters.answer(seal, scheme, until: message.deadline) { [cluster] answer in
+            guard let answer else { return reply.send(cluster.notOwner) }
+            let bytes = PageWriter.sealAnswer(answer, floors: replicator.slotExchange.clearedCaches, tags: replicator.store.tagRemovals)
+            reply.send(.body(ByteBuffer(bytes: bytes)))
+        }
+    }
+}

@@ -1,0 +1,72 @@
+/// A ``Message`` from another peer. Its bytes are borrowed from the frame, so only ``request`` and ``reply`` may outlive the handler.
+package struct IncomingMessage {
+    package let request: Request
+    package let reply: Reply
+    fileprivate var wire: WireRequest
+
+    package init(_ wire: WireRequest, on connection: PeerConnection) {
+        (self.wire, request, reply) = (wire, Request(wire, from: connection.role), Reply(id: wire.id, connection: connection))
+    }
+
+    package var cache: UnsafeRawBufferPointer { wire.cache }
+    package var fingerprint: UInt32 { wire.type }
+    package var key: UnsafeRawBufferPointer { wire.key }
+    package var body: UnsafeRawBufferPointer { wire.value }
+    package var content: ContentView { ContentView(wire) }
+    /// Whether a stored value is sent with its tags. Peers of commit a5176cb only get them on request.
+    package var wantsTags: Bool { wire.flags.contains(.tags) || reply.acceptsTags }
+    /// How long the sender waits, in nanoseconds, or nil if it has set no limit.
+    package var timeout: Int64? { wire.deadlineMilliseconds == 0 ? nil : Int64(wire.deadlineMilliseconds) * 1_000_000 }
+    /// The monotonic time at which the sender of a message that has just arrived gives up.
+    package var deadline: Int64 { timeout.map { ClusterClock.monotonicNanoseconds + $0 } ?? .max }
+    /// The latest time at which a write may be stamped, in milliseconds since 1970.
+    package var writeLimit: UInt64 { wire.limitMilliseconds }
+}
+
+/// A copy of an ``IncomingMessage`` that can be answered later.
+package struct DeferredMessage: @unchecked Sendable {  // `message` is immutable, and its pointers are replaced before they are read
+    private let message: IncomingMessage
+    private let key: [UInt8], value: [UInt8], tags: [UInt8]
+
+    package init(_ message: IncomingMessage) {
+        (self.message, key, value, tags) = (message, Array(message.key), Array(message.body), Array(message.wire.tags))
+    }
+
+    /// Calls `body` with the message. The name of its cache is empty.
+    package func withMessage(_ body: (IncomingMessage) -> Void) {
+        key.withUnsafeBytes { key in
+            value.withUnsafeBytes { value in
+                tags.withUnsafeBytes { tags in
+                    var copy = message
+                    (copy.wire.key, copy.wire.value, copy.wire.tags, copy.wire.cache, copy.wire.trace) = (key, value, tags, .empty, .empty)
+                    body(copy)
+                }
+            }
+        }
+    }
+}
+
+/// Serves the typed requests of other peers. The methods are called on event loops, as those of ``PeerRequestHandler`` are.
+package protocol MessageHandler: Sendable {
+    func handle(_ message: IncomingMessage)
+    func cancelled(requestID: UInt64, on connection: PeerConnection)
+    func invalidated(_ invalidation: WireInvalidation, by peer: PeerID)
+    func opened(_ connection: PeerConnection)
+    func closed(_ connection: PeerConnection)
+}
+
+/// Decodes the transport's requests for a ``MessageHandler``, and handles each within its caller's trace.
+package struct MessageDecoder: PeerRequestHandler {
+    private let handler: any MessageHandler
+
+    package init(_ handler: any MessageHandler) { self.handler = handler }
+
+    package func handle(_ request: WireRequest, on connection: PeerConnection) {
+        continueTrace(request.trace) { handler.handle(IncomingMessage(request, on: connection)) }
+    }
+
+    package func cancelled(requestID: UInt64, on connection: PeerConnection) { handler.cancelled(requestID: requestID, on: connection) }
+    package func invalidated(_ invalidation: WireInvalidation, by peer: PeerID) { handler.invalidated(invalidation, by: peer) }
+    package func opened(_ connection: PeerConnection) { handler.opened(connection) }
+    package func closed(_ connection: PeerConnection) { handler.closed(connection) }
+}

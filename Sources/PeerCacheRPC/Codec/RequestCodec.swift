@@ -1,0 +1,205 @@
+// Maps a ``Request`` to the fields of a ``WireRequest`` and back. Several fields mean different things in different requests, because the
+// format has to stay compatible with released peers. Only this folder knows about that.
+
+extension Message {
+    package var kind: RequestKind { request.header(isRemoval: content?.isRemoval ?? false).kind }
+
+    /// Appends the message to a connection's frames.
+    package func encode(id: UInt64, timeoutMilliseconds: UInt32, into frames: inout OutboundFrames) {
+        var wire = request.header(isRemoval: content?.isRemoval ?? false)
+        (wire.id, wire.deadlineMilliseconds, wire.type) = (id, timeoutMilliseconds, fingerprint)
+        func append(_ value: UnsafeRawBufferPointer, tags: ValueTags = .empty) {
+            cache.withUnsafeBytes { cache in
+                key.withUnsafeBytes { key in
+                    tags.bytes.withUnsafeBytes { tags in
+                        (wire.cache, wire.key, wire.value, wire.tags) = (cache, key, value, tags)
+                        frames.append(wire)
+                    }
+                }
+            }
+        }
+        switch content {
+        case nil:
+            if case .removeLegacyTags(let tags, _, _) = request { append(.empty, tags: tags) } else { body.withUnsafeBytes { append($0) } }
+        case .tombstone(let version):
+            wire.flags.formUnion(.tombstone)
+            if let version { withUnsafeBytes(of: version.bigEndian) { append($0) } } else { append(.empty) }
+        case .absence(let ttl):
+            wire.flags.formUnion(.tombstone)
+            wire.ttl = ttl
+            WireAbsence.value.withUnsafeBytes { append($0) }
+        case .value(let value, let ttl, let isFill, let tags):
+            if isFill { wire.flags.formUnion(.fill) }
+            wire.ttl = ttl
+            if content?.large != nil { wire.chunkedBytes = UInt64(value.readableBytes) }
+            value.withUnsafeReadableBytes { append(wire.chunkedBytes > 0 ? .empty : $0, tags: tags) }
+        }
+    }
+}
+
+extension Request {
+    fileprivate func header(isRemoval: Bool) -> WireRequest {
+        var wire = WireRequest(kind: .get, cache: .empty)
+        func set(_ flag: RequestFlags, if condition: Bool = true) { if condition { wire.flags.formUnion(flag) } }
+        func set(_ scope: RemovalScope) {
+            wire.placement = scope.placement
+            set(.elsewhere, if: scope.isFromRegion)
+        }
+        switch self {
+        case .get(let loader, let known, let keepsNear):
+            wire.stamp = known
+            set(loader == .caller ? .loads : .mayLoad, if: loader != .owner)
+            set(.near, if: keepsNear)
+        case .getMany(let keepsNear):
+            wire.kind = .getMany
+            set(.near, if: keepsNear)
+        case .getFromReplica(let allowsExpired): wire.flags = allowsExpired ? [.fallback, .expired] : .fallback
+        case .fetch(let allowsExpired, let onlyIfSmall):
+            wire.flags = [.fallback, .gathering, .tags]
+            set(.expired, if: allowsExpired)
+            set(.small, if: onlyIfSmall)
+        case .refresh(let stamp): (wire.stamp, wire.flags) = (stamp, .refresh)
+        case .endLease(let lease, let replaced, let outcome):
+            (wire.kind, wire.lease, wire.stamp) = (.fill, lease, replaced)
+            set(.unstored, if: outcome == .unstored || outcome == .tooLong)
+            set(.failed, if: outcome != .loaded && outcome != .unstored)
+        case .inspect: wire.kind = .inspect
+        case .listKeys(let placement): (wire.kind, wire.placement) = (.keys, placement)
+        case .write(let begun, let fence, let keepsNear):
+            (wire.kind, wire.stamp, wire.guardStamp) = (isRemoval ? .remove : .set, begun, fence)
+            set(.near, if: keepsNear && !isRemoval)
+        case .writeMany(let begun, let fence, let ttl, let jitter, let isRemoval):
+            (wire.kind, wire.stamp, wire.guardStamp, wire.ttl, wire.jitter) = (.setMany, begun, fence, ttl, jitter)
+            set(.tombstone, if: isRemoval)
+        case .removeOlder(let stamp): (wire.kind, wire.stamp) = (.removeOlder, stamp)
+        case .look(let isReadOnly, let wantsTurn):
+            wire.kind = .look
+            set(.readOnly, if: isReadOnly)
+            set(.turn, if: wantsTurn)
+        case .change(let begun, let expected, let turn, let kept):
+            (wire.kind, wire.stamp, wire.guardStamp, wire.turn) = (.change, begun, expected, turn)
+            set(.sameEnd, if: kept.contains(.end))
+            set(.sameTags, if: kept.contains(.tags))
+        case .endTurn(let turn): (wire.kind, wire.turn, wire.flags) = (.change, turn, .turn)
+        case .clear(let stamp, let scope), .removeLegacyTags(_, let stamp, let scope):
+            (wire.kind, wire.stamp) = (.clearCache, stamp)
+            set(scope)
+        case .removeTags(let scope):
+            wire.kind = .removeTags
+            set(scope)
+        case .replicate(let stamp): (wire.kind, wire.stamp) = (.apply, stamp)
+        case .noteReads: wire.kind = .noteReads
+        case .readClock: wire.kind = .readClock
+        case .renewLease: wire.kind = .renewLease
+        case .claim(let placement): (wire.kind, wire.placement) = (.claim, placement)
+        case .pull(let isTakeover, let allowsExpired, let since, let placement):
+            (wire.kind, wire.stamp, wire.placement) = (.pull, Stamp(clock: since, origin: 0), placement)
+            set(.gathering, if: isTakeover)
+            set(.expired, if: allowsExpired)
+        case .compare: wire.kind = .compare
+        case .introduce: wire.kind = .introduce
+        case .status: wire.kind = .status
+        case .compareEverywhere(let stamp, let placement): (wire.kind, wire.stamp, wire.placement) = (.everywhere, stamp, placement)
+        case .quorumRead(let scheme, let placement, let value):
+            (wire.kind, wire.scheme, wire.placement) = (.read, scheme?.code ?? 0, placement)
+            set(RequestFlags.value.union(.tags), if: value != .none)
+            set(.small, if: value == .ifSmall)
+        case .quorumStore(let scheme, let placement, let stamp):
+            (wire.kind, wire.scheme, wire.placement, wire.stamp) = (.store, scheme?.code ?? 0, placement, stamp)
+        case .seal(let placement): (wire.kind, wire.placement) = (.seal, placement)
+        case .lock(let token, let wait, let isReadOnly, let wantsValues, let scheme):
+            (wire.kind, wire.turn, wire.ttlMilliseconds, wire.scheme) = (.lock, token, wait, scheme?.code ?? 0)
+            set(.readOnly, if: isReadOnly)
+            set(.value, if: wantsValues)
+        case .unlock(let token): (wire.kind, wire.turn) = (.unlock, token)
+        case .validate(let stamp): (wire.kind, wire.guardStamp) = (.validate, stamp)
+        case .outdate(let digest, let expected): (wire.kind, wire.digest, wire.guardStamp) = (.outdate, digest, expected)
+        case .outdateBuckets(let placement): (wire.kind, wire.placement) = (.outdateBuckets, placement)
+        case .owe: wire.kind = .owe
+        }
+        return wire
+    }
+
+    init(_ wire: WireRequest, from role: PeerRole) {
+        func has(_ flag: RequestFlags) -> Bool { wire.flags.contains(flag) }
+        // Nobody can send invalidations to an observer.
+        let keepsNear = has(.near) && role == .peer
+        var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.elsewhere)) }
+        var scheme: QuorumScheme? { QuorumScheme(code: wire.scheme) }
+        self =
+            switch wire.kind {
+            case .get where has(.fallback) && has(.gathering): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
+            case .get where has(.fallback): .getFromReplica(allowsExpired: has(.expired))
+            case .get where has(.refresh): .refresh(above: wire.stamp)
+            case .get:
+                .get(
+                    loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, keepsNear: keepsNear
+                )
+            case .getMany: .getMany(keepsNear: keepsNear)
+            case .fill where !has(.failed): .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
+            case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLong : .abandoned)
+            case .inspect: .inspect
+            case .keys: .listKeys(placement: wire.placement)
+            case .set, .remove: .write(begun: wire.stamp, fence: wire.guardStamp, keepsNear: keepsNear)
+            case .setMany:
+                .writeMany(begun: wire.stamp, fence: wire.guardStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
+            case .removeOlder: .removeOlder(than: wire.stamp)
+            case .look: .look(isReadOnly: has(.readOnly), wantsTurn: has(.turn))
+            case .change where has(.turn): .endTurn(wire.turn)
+            case .change:
+                .change(
+                    begun: wire.stamp, expected: wire.guardStamp, turn: wire.turn,
+                    keeps: Change.Kept(rawValue: 0).union(has(.sameEnd) ? .end : []).union(has(.sameTags) ? .tags : []))
+            case .clearCache where wire.tags.isEmpty: .clear(upTo: wire.stamp, scope)
+            case .clearCache: .removeLegacyTags(ValueTags(wire.tags) ?? .empty, upTo: wire.stamp, scope)
+            case .removeTags: .removeTags(scope)
+            case .apply: .replicate(wire.stamp)
+            case .noteReads: .noteReads
+            case .readClock: .readClock
+            case .renewLease: .renewLease
+            case .claim: .claim(placement: wire.placement)
+            case .pull: .pull(isTakeover: has(.gathering), allowsExpired: has(.expired), since: wire.stamp.clock, placement: wire.placement)
+            case .compare: .compare
+            case .introduce: .introduce
+            case .status: .status
+            case .everywhere: .compareEverywhere(wire.stamp, placement: wire.placement)
+            case .read: .quorumRead(scheme, placement: wire.placement, value: !has(.value) ? .none : has(.small) ? .ifSmall : .always)
+            case .store: .quorumStore(scheme, placement: wire.placement, wire.stamp)
+            case .seal: .seal(placement: wire.placement)
+            case .lock:
+                .lock(
+                    token: wire.turn, waitMilliseconds: wire.ttlMilliseconds ?? 0, isReadOnly: has(.readOnly), wantsValues: has(.value),
+                    scheme: scheme)
+            case .unlock: .unlock(token: wire.turn)
+            case .validate: .validate(since: wire.guardStamp)
+            case .outdate: .outdate(digest: wire.digest, expected: wire.guardStamp)
+            case .outdateBuckets: .outdateBuckets(placement: wire.placement)
+            case .owe: .owe
+            }
+    }
+}
+
+extension ContentView {
+    init(_ wire: WireRequest) {
+        if !wire.tags.isEmpty || !wire.flags.contains(.tombstone) && wire.kind != .remove {
+            self = .value(wire.value, ttl: wire.ttl, wire.flags.contains(.fill) ? .fill : .explicit, tags: wire.tags)
+        } else if wire.kind == .fill, let ttl = wire.ttl {
+            self = .absence(ttl: ttl)
+        } else if wire.kind == .apply || wire.kind == .store, WireAbsence.isMeant(by: wire.value) {
+            self = .absence(ttl: wire.ttl ?? .zero)
+        } else {
+            self = .tombstone(version: SourceVersion.read(wire.value))
+        }
+    }
+}
+
+extension WireRequest {
+    fileprivate var ttl: Duration? {
+        get { ttlMilliseconds.map(Duration.init(milliseconds:)) }
+        set { ttlMilliseconds = newValue.map { UInt64($0.millisecondsRoundedUp) } }
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    package static var empty: Self { Self(start: nil, count: 0) }
+}

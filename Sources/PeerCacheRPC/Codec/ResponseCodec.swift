@@ -1,0 +1,122 @@
+extension Response {
+    /// Decodes the response to a request of this kind.
+    init(_ result: Result<PeerResponse, PeerCallError>, to kind: RequestKind) {
+        switch result {
+        case .success(let wire): self.init(wire, to: kind)
+        case .failure(let error): self = .unanswered(error)
+        }
+    }
+
+    private init(_ wire: PeerResponse, to kind: RequestKind) {
+        var found: Found {
+            Found(bytes: wire.value, stamp: wire.stamp, ttlMilliseconds: wire.ttlMilliseconds, source: .peer, tags: wire.tags)
+        }
+        self =
+            switch (wire.status, kind) {
+            case (.ok, .get), (.ok, .read), (.ok, .fill): .value(found, nearNumber: wire.near, miss: wire.miss)
+            case (.ok, .getMany): .values(wire.value, nearNumber: wire.near)
+            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change): .written(wire.stamp, nearNumber: wire.near)
+            case (.ok, .setMany): .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
+            case (.ok, .look): .look(Look(found: found, guardStamp: wire.stamp, turn: wire.near))
+            case (.absent, .look): .look(Look(found: nil, guardStamp: wire.stamp, turn: wire.near))
+            case (.ok, .inspect): .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
+            case (.absent, .inspect): .inspected(.missing(wire.miss, millisecondsAgo: wire.ttlMilliseconds, removal: wire.stamp))
+            case (.ok, .readClock): .clock(copiedThrough: wire.copiedThrough)
+            case (.ok, .outdate): .outdated(known: wire.stamp, isUnsure: wire.near != 0)
+            case (.ok, .everywhere): .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
+            case (.ok, .keys), (.ok, .claim), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock): .body(wire.value)
+            case (.absent, .read): .vote(.init(guardStamp: wire.stamp, isHeld: false))
+            case (.held, .read), (.removed, .read):
+                .vote(.init(guardStamp: wire.stamp, isHeld: true, isTombstone: wire.status == .removed, version: wire.sourceVersion))
+            case (.notOwner, _): .notOwner(placement: wire.placement)
+            case (_, .apply), (_, .store): .applied(wire.status, wire.stamp)
+            case (.ok, _): .ok
+            case (.absent, _): .absent(known: wire.stamp, miss: wire.miss)
+            case (.noLoader, _): .noLoader(miss: wire.miss)
+            case (.load, _): .load(lease: wire.lease, replacing: wire.ttlMilliseconds == nil ? nil : found, miss: wire.miss)
+            case (.superseded, _): .superseded(wire.stamp)
+            case (.loadFailed, _): .loadFailed(wire.message)
+            case (.timedOut, _): .timedOut(wire.message)
+            default: .refused(wire.status)
+            }
+    }
+}
+
+/// Sends the response to one request. Use it once, from any thread.
+package struct Reply: Sendable {
+    /// The id of the request, or zero if its sender does not wait.
+    package let id: UInt64
+    package let connection: PeerConnection
+
+    /// Whether a value may be sent with tags that were not requested. A peer of a5176cb would see a miss if they did not fit its format.
+    package var acceptsTags: Bool { !connection.record.hasLegacyTags }
+
+    package func refuse(_ status: ResponseStatus) { send(.refused(status)) }
+
+    /// Sends a response. A large value travels in chunks, and waits until the connection has room for it.
+    /// - Parameter hasRoom: The caller has already reserved that room.
+    package func send(_ response: Response, hasRoom: Bool = false) {
+        guard id != 0, let status = response.status else { return }
+        var wire = WireResponse(id: id, status: status), value: ByteBuffer?, tags = ValueTags.empty, text = ""
+        func put(_ found: Found) {
+            (value, tags, wire.stamp, wire.ttlMilliseconds) = (found.bytes, found.tags, found.stamp, found.ttlMilliseconds)
+        }
+        switch response {
+        case .ok, .refused, .unanswered: break
+        case .body(let bytes): value = bytes
+        case .value(let found, let number, let miss):
+            put(found)
+            (wire.near, wire.miss) = (number, miss)
+        case .values(let bytes, let number): (value, wire.near) = (bytes, number)
+        case .absent(let known, let miss): (wire.stamp, wire.miss) = (known, miss)
+        case .noLoader(let miss): wire.miss = miss
+        case .load(let lease, let old, let miss):
+            if let old { put(old) }
+            // The presence of a time to live shows that there is an old value.
+            (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
+        case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
+        case .inspected(.missing(let miss, let age, let removal)): (wire.miss, wire.ttlMilliseconds, wire.stamp) = (miss, age, removal)
+        case .look(let look):
+            (wire.stamp, wire.near) = (look.guardStamp, look.turn)
+            if let found = look.found { put(found) }
+        case .written(let stamp, let number): (wire.stamp, wire.near) = (stamp, number)
+        case .superseded(let stamp), .applied(_, let stamp): wire.stamp = stamp
+        case .writtenMany(let skipped, let stamp): (value, wire.stamp) = (skipped, stamp)
+        case .clock(let clock): wire.copiedThrough = clock
+        case .vote(let vote): (wire.stamp, wire.sourceVersion) = (vote.guardStamp, vote.version)
+        case .outdated(let known, let isUnsure): (wire.stamp, wire.near) = (known, isUnsure ? 1 : 0)
+        case .everywhere(let bytes, let stamp, let schema): (value, wire.stamp, wire.sourceVersion) = (bytes, stamp, schema)
+        case .notOwner(let placement): wire.placement = placement
+        case .loadFailed(let message), .timedOut(let message): text = message
+        }
+        guard let value else {
+            return text.withUTF8 { bytes in
+                wire.message = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(bytes).prefix(WireLimits.messageBytesMax))
+                connection.respond(wire)
+            }
+        }
+        let byteCount = value.readableBytes, isLarge = byteCount > WireLimits.chunkBytes
+        guard hasRoom || !isLarge else {
+            return connection.whenRoom(for: byteCount, answering: id, isKept: true) {
+                send(response, hasRoom: true)
+                connection.giveBack(room: byteCount)
+            }
+        }
+        tags.bytes.withUnsafeBytes { tags in
+            value.withUnsafeReadableBytes { bytes in
+                (wire.tags, wire.value, wire.chunkedBytes) = (tags, isLarge ? .empty : bytes, isLarge ? UInt64(byteCount) : 0)
+                connection.respond(wire, large: isLarge ? value : nil)
+            }
+        }
+    }
+
+    /// Sends `value` or `values` straight from borrowed memory, so that a hit needs no copy. The bytes must fit one frame.
+    package func send(
+        borrowed value: UnsafeRawBufferPointer, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), stamp: Stamp = .zero,
+        ttlMilliseconds: UInt64? = nil, nearNumber: UInt64
+    ) {
+        var wire = WireResponse(id: id, status: .ok)
+        (wire.value, wire.tags, wire.stamp, wire.ttlMilliseconds, wire.near) = (value, tags, stamp, ttlMilliseconds, nearNumber)
+        connection.respond(wire)
+    }
+}

@@ -1,0 +1,84 @@
+/// The time at which a call ends, however often it is retried.
+package struct Deadline: Sendable {
+    /// The deadline of a call that consists of several operations on keys, while the current task runs one of them.
+    @TaskLocal private static var enclosing = Int64.max
+
+    /// In monotonic nanoseconds.
+    package let nanoseconds: Int64
+    /// The limit for one request, in nanoseconds.
+    package let requestTimeout: Int64
+
+    /// The timeout of a request that is sent now.
+    package var remaining: Duration { .nanoseconds(Patience(self).timeout(at: ClusterClock.monotonicNanoseconds)) }
+
+    /// The latest deadline that an operation of the current task may have, in monotonic nanoseconds.
+    package static var limit: Int64 { enclosing }
+
+    /// Runs operations that share one deadline. Each gets at least one attempt, even if the deadline has passed.
+    ///
+    /// - Parameter nanoseconds: A monotonic time, or `.max` if the operations have their own deadlines.
+    package static func limit<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
+        nanoseconds != .max && nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
+    }
+
+    /// Runs the application's code, so that tasks that it starts do not inherit the limit.
+    package static func withoutLimit<Result>(_ body: () throws -> Result) rethrows -> Result {
+        enclosing == .max ? try body() : try $enclosing.withValue(.max, operation: body)
+    }
+}
+
+/// How long a caller waits for the response to one request. The time that is left until a deadline is computed when the request is sent.
+package struct Patience: Sendable {
+    /// The last request of a call gets at least this long. A write that timed out at once would be indeterminate for no reason.
+    private static let minimumNanoseconds: Int64 = 250_000_000
+
+    /// The timeout if no deadline shortens it.
+    package let nanoseconds: Int64
+    /// The deadline of the call, in monotonic nanoseconds.
+    package private(set) var deadline = Int64.max
+    /// A deadline that applies only while the peer sends nothing at all, in monotonic nanoseconds.
+    package var silenceDeadline: Int64?
+
+    package init(_ duration: Duration) {
+        // Half of the range: added to any clock reading it does not overflow.
+        nanoseconds = min(duration.nanosecondsSaturating, .max / 2)
+    }
+
+    package init(_ deadline: Deadline) {
+        nanoseconds = deadline.requestTimeout
+        self.deadline = deadline.nanoseconds
+    }
+
+    /// Returns the timeout of a request that is sent at the monotonic time `now`, in nanoseconds.
+    package func timeout(at now: Int64) -> Int64 { min(nanoseconds, max(deadline &- now, Self.minimumNanoseconds)) }
+
+    /// Returns the shorter timeout that applies while the peer sends nothing at all, in nanoseconds.
+    func silenceLimit(at now: Int64) -> Int64? { silenceDeadline.map { max($0 &- now, Self.minimumNanoseconds) } }
+
+    /// Converts a timeout to the unit of the wire format, rounding up.
+    package static func milliseconds(of nanoseconds: Int64) -> UInt32 { UInt32(clamping: (nanoseconds + 999_999) / 1_000_000) }
+}
+
+extension Cluster {
+    /// The time that a call without a loader may take, in nanoseconds.
+    package var callTimeout: Int64 { max(requestPatience.nanoseconds, CallerOperation.minimumTimeout) }
+
+    /// Returns the deadline of an operation that begins now.
+    package func makeDeadline() -> Deadline { makeDeadline(at: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit)) }
+
+    package func makeDeadline(at nanoseconds: Int64) -> Deadline {
+        Deadline(nanoseconds: nanoseconds, requestTimeout: requestPatience.nanoseconds)
+    }
+
+    /// Returns the deadline of a call for many keys that began at `start`, in monotonic nanoseconds.
+    ///
+    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another. A call that
+    /// sends large values gets one for every 8 MiB if that is more.
+    package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
+        let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
+        return start + callTimeout * Int64(extraTimeouts + 1)
+    }
+
+    /// The deadline of a removal that begins now, in monotonic nanoseconds.
+    package var removalDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ callTimeout }
+}

@@ -1,0 +1,336 @@
+package import PeerCacheEngine
+
+/// Tells another region what is written in this one, so that it drops what it holds of that. An observer of the cluster there finds the keys' owners,
+/// follows its deploys, and connects again by itself.
+package final class RegionLink: Sendable {
+    package let name: String
+    private let cluster: Cluster
+    private let caches: CacheRegistry
+    private let logger: Logger
+    private let makeObserver: @Sendable () throws -> any RegionObserver
+    private struct State {
+        var observer: (any RegionObserver)?
+        /// Keys. After a break of the link that lasts, there may be too many: then their caches are emptied there.
+        var ledger: Outbox
+        var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
+        /// What is known by its bucket only.
+        var debt = BucketDebt()
+        var tellings = 0, keysTold = 0
+        /// The region has not answered lately. Until it does, one thing is told at a time.
+        var isDown = true
+        var nextTryAt: Int64 = 0
+        var isProbing = false
+        /// When it last answered; 0: never.
+        var answeredAt: Int64 = 0
+        /// Of a region that has never answered: since when it is asked, and whether the log says so.
+        var askedSince: Int64 = 0, isReported = false
+        /// The last time that it did not answer for some seconds.
+        var lastBreak: (length: Int64, ended: Int64) = (0, 0)
+
+        /// One telling may fail because its key's owner there has died.
+        /// - Returns: whether the region is there now and was not before, or the other way round.
+        mutating func heard(_ isAnswer: Bool, at now: Int64) -> Bool {
+            let wasDown = isDown
+            if isAnswer {
+                if answeredAt > 0, now - answeredAt > RegionLink.breakMin { lastBreak = (now - answeredAt, now) }
+                (isDown, answeredAt) = (false, now)
+            } else if now - answeredAt >= RegionLink.breakMin {
+                (isDown, nextTryAt) = (true, now + RegionLink.pause)
+            }
+            if !isAnswer, answeredAt == 0 {
+                if askedSince == 0 { askedSince = now }
+                guard !isReported, now - askedSince >= RegionLink.reportAfter else { return false }
+                isReported = true
+                return true
+            }
+            return isDown != wasDown
+        }
+
+        /// How late the databases there may be: they catch up after a break, and may take as long for that.
+        func backlog(at now: Int64) -> Int64 {
+            let length = min(lastBreak.length, BucketDebt.lateMax)
+            return now < lastBreak.ended + length ? length : 0
+        }
+    }
+    private let state: Lock<State>
+    private let tasks = Lock(TaskOwner(countMax: RegionLink.tellingsMax))
+    /// Values on their way. Those above the limit do not follow.
+    private let followers = Lock(TaskOwner(countMax: RegionLink.followersMax))
+    private static let followersMax = 16_384
+    /// A value waits for as long as the other region may not have told all that it wrote: half a minute after its keys have moved.
+    private static let asksMax = 40
+    /// Batches that are on their way, and the keys in them.
+    private static let tellingsMax = 1024, keysToldMax = 4096
+    private static let pause: Int64 = 250
+    /// A region that has been told nothing for so long is asked whether it is there.
+    private static let probeEvery: Int64 = 1_000
+    private static let breakMin: Int64 = 3_000
+    private static let reportAfter: Int64 = 10_000
+    /// What has waited longer was told late.
+    private static let lateAfter: Int64 = 2_000
+
+    package init(
+        _ name: String, cluster: Cluster, caches: CacheRegistry, outboxBytes: Int,
+        makeObserver: @escaping @Sendable () throws -> any RegionObserver
+    ) {
+        (self.name, self.cluster, self.caches, self.makeObserver) = (name, cluster, caches, makeObserver)
+        var logger = cluster.logger
+        logger[metadataKey: LogKey.region.rawValue] = "\(name)"
+        self.logger = logger
+        state = Lock(State(ledger: Outbox(bytesMax: outboxBytes)))
+    }
+
+    private var now: Int64 { Int64(clamping: cluster.milliseconds) }
+
+    /// Until cancelled.
+    package func run() async {
+        tasks.withLock { $0 = TaskOwner(countMax: Self.tellingsMax) }
+        followers.withLock { $0 = TaskOwner(countMax: Self.followersMax) }
+        while !Task.isCancelled {
+            do {
+                let observer = try makeObserver()
+                state.withLock { $0.observer = observer }
+                // Detached: a graceful shutdown of this process does not end it before this peer has told what it wrote.
+                let running = Task.detached { try await observer.run() }
+                try await withTaskCancellationHandler {
+                    try await running.value
+                } onCancel: {
+                    running.cancel()
+                }
+            } catch {
+                logger.warning(
+                    "the way to another region ended, and begins anew", metadata: [LogKey.error.rawValue: "\(error)"])
+            }
+            state.withLock { $0.observer = nil }
+            try? await Task.sleep(for: .seconds(1))
+        }
+        tasks.withLock { $0.stop() }
+        followers.withLock { $0.stop() }
+    }
+
+    // MARK: State
+
+    /// Nil while this peer does not run.
+    package var observer: (any RegionObserver)? { state.withLock { $0.observer } }
+
+    package struct Status: Sendable {
+        package let name: String
+        /// It has answered within the last seconds.
+        package var isReached: Bool
+        /// For how long the oldest change waits, in milliseconds.
+        package var behind: Int64
+        package var waiting: Int
+    }
+
+    package var status: Status {
+        let now = now
+        return state.withLock { state in
+            let oldest = [state.ledger.oldest.map { Int64(clamping: $0.milliseconds) }, state.debt.oldest].compactMap(\.self).min()
+            return Status(name: name, isReached: !state.isDown, behind: oldest.map { max(0, now - $0) } ?? 0, waiting: state.ledger.count)
+        }
+    }
+
+    /// It has answered within the last seconds.
+    package var isReached: Bool { state.withLock { !$0.isDown } }
+
+    // MARK: Taking notes
+
+    package func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
+        state.withLock { _ = $0.ledger.note(key, hash: hash, stamp, isBegun: true) }
+    }
+
+    package func stored(_ key: HeldKey) {
+        state.withLock { $0.ledger.stored(key) }
+        advance()
+    }
+
+    func mayTell(of key: HeldKey, hash: UInt64) -> Bool {
+        state.withLock { $0.ledger.covers(key) || $0.debt.owes(BucketIndex(hash: hash)) }
+    }
+
+    func cleared(_ cache: CacheIndex, upTo stamp: Stamp) {
+        state.withLock { $0.ledger.clear(cache, upTo: stamp) }
+        advance()
+    }
+
+    /// If that cannot be told at once, the whole cache goes.
+    package func removed(_ tags: [HashedTag], from cache: UntypedCache, upTo stamp: Stamp) {
+        let observer = state.withLock { $0.isDown ? nil : $0.remote }
+        let started = observer.flatMap { observer in
+            tasks.withLock(\.self).start {
+                if (try? await cache.removeTags(tags, in: observer.cluster, until: observer.cluster.removalDeadline)) != nil { return }
+                self.cleared(cache.index, upTo: stamp)
+            }
+        }
+        if started == nil { cleared(cache.index, upTo: stamp) }
+    }
+
+    func owe(_ buckets: BucketSet) {
+        state.withLock { $0.debt.owe(buckets, at: self.now) }
+        advance()
+    }
+
+    /// All that has not been told, for others to tell.
+    var untold: BucketSet {
+        state.withLock { state in
+            var untold = state.ledger.buckets
+            untold.formUnion(state.debt.all)
+            return untold
+        }
+    }
+
+    // MARK: Telling
+
+    /// Called every 100 ms.
+    package func tick() {
+        advance()
+        let now = now
+        let observer = state.withLock { state -> RemoteRegion? in
+            guard let observer = state.remote, !state.isProbing, now - state.answeredAt >= Self.probeEvery else { return nil }
+            state.isProbing = true
+            return observer
+        }
+        guard let observer else { return }
+        let started = tasks.withLock(\.self).start {
+            let isThere = await observer.isAnswered()
+            let isNews = self.state.withLock { state in
+                state.isProbing = false
+                return state.heard(isThere, at: self.now)
+            }
+            self.log(isThere, isNews)
+            if isThere { self.advance() }
+        }
+        if started == nil { state.withLock { $0.isProbing = false } }
+    }
+
+    private enum Telling: Sendable {
+        case changes(Outbox.Batch)
+        case buckets(BucketSet)
+
+        var keyCount: Int { if case .changes(let batch) = self { batch.changes.count } else { 0 } }
+    }
+
+    /// Tells what can be told now.
+    func advance() {
+        while let (telling, observer) = take(at: self.now) {
+            let started = tasks.withLock(\.self).start { await self.tell(telling, observer) }
+            if started == nil { return ended(telling, untold: telling) }
+        }
+    }
+
+    private func take(at now: Int64) -> (Telling, RemoteRegion)? {
+        state.withLock { state in
+            guard let observer = state.remote, state.tellings < (state.isDown ? 1 : Self.tellingsMax),
+                state.keysTold < Self.keysToldMax, !state.isDown || now >= state.nextTryAt
+            else { return nil }
+            if let buckets = state.debt.take(at: now) {
+                state.tellings += 1
+                return (.buckets(buckets), observer)
+            }
+            let batch = state.ledger.take()
+            if batch.isEmpty { return nil }
+            state.tellings += 1
+            state.keysTold += batch.changes.count
+            return (.changes(batch), observer)
+        }
+    }
+
+    private func tell(_ telling: Telling, _ observer: RemoteRegion) async {
+        var untold: Telling?
+        switch telling {
+        case .buckets(let buckets): if await !observer.outdate(buckets) { untold = telling }
+        case .changes(let batch):
+            let rest = await tell(batch, observer)
+            if !rest.isEmpty { untold = .changes(rest) }
+        }
+        ended(telling, untold: untold)
+        if untold == nil { advance() }
+    }
+
+    /// - Returns: what has not been confirmed.
+    private func tell(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
+        let caches = caches.byIndex
+        return await withTaskGroup(of: Outbox.Batch.self) { group in
+            for floor in batch.floors {
+                guard let cache = caches[floor.cache] else { continue }
+                group.addTask { await observer.clear(cache) ? .init() : .init(floors: [floor]) }
+            }
+            for change in batch.changes {
+                guard let cache = caches[change.key.cache] else { continue }
+                group.addTask {
+                    let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
+                    let answer = await observer.outdate(key, of: cache)
+                    if answer == .none { return .init(changes: [change]) }
+                    if cache.options.sendsValuesToRegions {
+                        _ = self.followers.withLock(\.self).start { await self.follow(change, of: cache, after: answer, observer) }
+                    }
+                    return .init()
+                }
+            }
+            return await group.reduce(into: .init()) { rest, one in
+                rest.floors += one.floors
+                rest.changes += one.changes
+            }
+        }
+    }
+
+    /// Sends the value that was written behind its key.
+    private func follow(
+        _ change: Outbox.Change, of cache: UntypedCache, after answer: RegionAnswer, _ observer: RemoteRegion
+    ) async {
+        let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
+        var answer = answer, reply = answer
+        for _ in 0..<Self.asksMax {
+            if reply.isForLater, (try? await Task.sleep(for: .seconds(1))) == nil { return }
+            let value = self.value(writtenBy: change, in: cache)
+            switch answer.next(isHeld: value != nil) {
+            case .bring(let seen):
+                reply = await observer.outdate(key, of: cache, seen: seen, by: value ?? .tombstone())
+                if case .done = reply { return }
+            case .ask(let seen): reply = await observer.outdate(key, of: cache, seen: seen)
+            case .stop: return
+            }
+            if reply != .none { answer = reply }
+        }
+    }
+
+    /// - Parameter untold: what of it was not confirmed; nil: all was.
+    private func ended(_ telling: Telling, untold: Telling?) {
+        let now = now, lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
+        let isAnswer = untold == nil || (untold?.keyCount ?? 0) < telling.keyCount
+        let isNews = state.withLock { state in
+            state.tellings -= 1
+            state.keysTold -= telling.keyCount
+            let isNews = state.heard(isAnswer, at: now), backlog = state.backlog(at: now)
+            switch telling {
+            case .changes(let batch):
+                if case .changes(let rest)? = untold { state.ledger.putBack(rest) }
+                let told = batch.without(untold.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
+                _ = state.ledger.told(told)
+                let late = max(backlog, told.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
+                // The databases there may be as late as this.
+                if late > Self.lateAfter { state.debt.tellAgain(told.buckets, late: late, lag: lag, at: now) }
+            case .buckets: if untold == nil { state.debt.told(at: now, lag: max(lag, backlog)) } else { state.debt.putBack(at: now) }
+            }
+            return isNews
+        }
+        log(isAnswer, isNews)
+    }
+
+    private func log(_ isTold: Bool, _ isNews: Bool) {
+        if !isNews || cluster.tasks.isStopped { return }
+        logger.log(
+            level: isTold ? .info : .warning,
+            isTold ? "another region is told what is written here" : "another region does not answer: it is told later what is written here"
+        )
+    }
+
+    /// What a write of this peer has left, if it is still the latest.
+    private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
+        let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
+        guard cluster.routing.isOwned(key.hash), let found = cache.held(key), found.stamp <= change.stamp,
+            found.bytes.readableBytes <= WireLimits.chunkBytes
+        else { return nil }
+        return .value(found.bytes, ttl: found.ttlMilliseconds.map(Duration.init(milliseconds:)), isFill: false, tags: found.tags)
+    }
+}

@@ -1,0 +1,104 @@
+package import PeerCacheEngine
+
+/// What other regions ask, and what members of this one leave to be told there.
+package struct RegionServer: Plugin {
+    private let cluster: Cluster
+    private let caches: CacheRegistry
+    private let callers: RemoteCallers
+    private let store: ByteStore
+    private let coherence: NearCoherence
+    /// Nil if this peer does not report to other regions. It still answers them.
+    private let regions: Regions?
+
+    package init(
+        cluster: Cluster, caches: CacheRegistry, callers: RemoteCallers, store: ByteStore, coherence: NearCoherence, regions: Regions?
+    ) {
+        (self.cluster, self.caches, self.callers, self.store, self.coherence, self.regions) = (
+            cluster, caches, callers, store, coherence, regions
+        )
+    }
+
+    package func answer(_ message: IncomingMessage) -> Bool {
+        switch message.request {
+        case .outdate(let digest, let seen):
+            if let request = callers.accept(message, isForOwner: false) { outdate(request, keeping: digest, seen: seen) }
+        case .outdateBuckets(let placement): outdateBuckets(message, under: placement)
+        case .owe: owe(message)
+        default: return false
+        }
+        return true
+    }
+
+    /// A key was written in another region: what is held here goes, unless it is the same value. Where nothing is held, loads under way must not store
+    /// what they have read before. In caches whose values follow, the next request brings the value, or asks whether it may.
+    private func outdate(_ request: CacheRequest, keeping kept: UInt64, seen: Stamp) {
+        let cache = request.cache, key = request.key, reply = request.reply
+        guard crossesRegions(cache) else { return reply.send(.ok) }
+        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
+            return reply.send(cluster.notOwner)
+        }
+        let content = Content(request.message.content), wasWritten = mayHaveWritten(key, of: cache)
+        if seen == .zero {
+            if kept != 0, cache.held(key).map(digest) == kept { return answer(reply, cache, key, at: cache.guardStamp(key), wasWritten) }
+        } else {
+            guard cache.guardStamp(key) == seen else { return reply.refuse(.overtaken) }
+            if content.isRemoval || wasWritten { return answer(reply, cache, key, at: seen, wasWritten) }
+        }
+        callers.start(reply) {
+            var write = KeyOwner.Write(content: .tombstone())
+            write.isFromRegion = true
+            if seen > .zero { (write.content, write.look) = (content, Look(found: nil, guardStamp: seen)) }
+            let stored = try? await cache.owner.write(write, to: key)
+            guard let stored else { return reply.send(.timedOut()) }
+            switch stored.status {
+            case .notOwner: reply.send(cluster.notOwner)
+            case .overtaken: reply.refuse(.overtaken)
+
+            default: self.answer(reply, cache, key, at: stored.stamp, wasWritten)
+            }
+        }
+    }
+
+    private func mayHaveWritten(_ key: HashedKey, of cache: UntypedCache) -> Bool {
+        cache.options.sendsValuesToRegions && regions?.mayTell(of: cache, key) == true
+    }
+
+    /// - Parameter wasWritten: before the request was carried out.
+    private func answer(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
+        guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
+        reply.send(.outdated(known: stamp, isUnsure: wasWritten || mayHaveWritten(key, of: cache)))
+    }
+
+    private func outdateBuckets(_ request: IncomingMessage, under placement: UInt64) {
+        let reply = request.reply
+        guard let buckets = BucketSet(request.body) else { return reply.refuse(.malformed) }
+        let now = cluster.routing.digest
+        guard placement == now else { return reply.send(.notOwner(placement: now)) }
+        callers.start(reply) {
+            await drop(buckets)
+            // Whoever joined under another placement may have fetched them before.
+            let digest = self.cluster.routing.digest
+            if placement == digest { reply.send(.ok) } else { reply.send(.notOwner(placement: digest)) }
+        }
+    }
+
+    /// A member that leaves could not tell another region everything.
+    private func owe(_ request: IncomingMessage) {
+        let reply = request.reply
+        guard let buckets = BucketSet(request.body) else { return reply.refuse(.malformed) }
+        let name = String(decoding: request.cache, as: UTF8.self)
+        regions?.links.first { $0.name == name }?.owe(buckets)
+        reply.send(.ok)
+    }
+
+    /// Drops what is held of these buckets. Near copies of all keys go, and what the tier has of all caches: it does not know buckets.
+    private func drop(_ buckets: BucketSet) async {
+        let stamp = cluster.mint(above: .zero), now = cluster.clock.tick(), caches = caches.byIndex
+        for bucket in buckets.buckets {
+            store.dropOutdated(bucket, now: now) { caches[$0].map(crossesRegions) == true ? stamp : .zero }
+        }
+        coherence.near.removeAll()
+        coherence.changedEverything()
+        for cache in caches.values where crossesRegions(cache) { await cache.clearBackingStore(upTo: stamp) }  // each by itself
+    }
+}

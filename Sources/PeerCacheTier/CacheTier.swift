@@ -1,0 +1,106 @@
+package import PeerCacheEngine
+
+/// One cache's part of the tier. The engine reads through it, and reports its writes to it.
+package final class CacheTier: BackingStore {
+    package let tier: Tier
+    package let names: TierNames
+    /// When this peer got the cache. It hears of every later `removeAll`, and has written nothing before.
+    package let since: Stamp
+
+    package init(_ tier: Tier, cache: String) {
+        (self.tier, names, since) = (tier, TierNames(cluster: tier.cluster.name, cache: cache), tier.cluster.mint(above: .zero))
+    }
+
+    // MARK: Writes
+
+    package func observes(_: KeyOwner.Write, in _: UntypedCache) -> Bool { true }
+
+    package func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
+        tier.state.withLock { _ = $0.ledger.note(key, hash: hash, stamp, isBegun: true) }
+    }
+
+    package func stored(_ key: HeldKey) { tier.state.withLock { $0.ledger.stored(key) } }
+
+    package func writeBehind(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
+        tier.note(key, hash: hash, stamp)
+        tier.tell()
+    }
+
+    package func whenWritten(_ key: HeldKey, _ next: @escaping @Sendable () -> Void) {
+        let waits = tier.state.withLock { !$0.link.isUnavailable && $0.ledger.wait(for: key, next) }
+        if waits { tier.tell() } else { next() }
+    }
+
+    package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
+        let waits = tier.state.withLock { state in
+            state.ledger.clear(cache, upTo: stamp)
+            return !state.link.isUnavailable && state.ledger.wait(for: cache, next)
+        }
+        if waits { tier.tell() } else { next() }
+    }
+
+    // MARK: Reads
+
+    /// Looks into the tier for a key that this peer owns and nobody holds, and stores what is there as a load's result: under the lease, so that a
+    /// write or removal that comes meanwhile wins. Its old stamp may be below floors that evicted values have left.
+    package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: Lease) async -> ReadThrough {
+        let cache = owner.cache
+        guard let answer = await tier.read(key, of: cache, names) else { return .unknown }
+        guard case .record(let record) = answer, case .value(let value, let end, let types, _) = record.content else {
+            cache.counters.add(.tierMisses)
+            return .nothing
+        }
+        // The former owner removed it, and died before it could tell the tier.
+        if let info = key.withView(cache.heldInfo), info.isTombstone, info.stamp >= record.stamp {
+            writeBehind(HeldKey(key, of: cache), hash: key.hash, info.stamp)
+            return .unknown
+        }
+        let now = cache.cluster.milliseconds
+        // The clock of a former cluster may have been ahead.
+        let ahead = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
+        let left = end.map { $0 > now + ahead ? $0 - now - ahead : 0 }
+        let isGood = cache.takes(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
+        guard left != 0, isGood else {
+            cache.counters.add(.tierMisses)
+            return isGood ? .nothing : .unknown
+        }
+        cache.counters.add(.tierHits)
+        let age = now > lease.stamp.milliseconds ? now - lease.stamp.milliseconds : 0
+        let ttl = left.map { Duration(milliseconds: $0 + age) }
+        var loaded = LoadedValue(Found(bytes: ByteBuffer(bytes: value), stamp: lease.stamp, ttlMilliseconds: left, source: .own))
+        loaded.isStored = owner.fill(.value(loaded.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
+        return .found(loaded)
+    }
+
+}
+
+extension Tier {
+    /// What the store has of a key, unless that may be outdated. Nil: it could not be asked.
+    package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierAnswer? {
+        // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
+        await waitUntilStarted()
+        let held = HeldKey(key, of: cache)
+        let asked = state.withLock { state -> (name: String, floor: TierFloor?)? in
+            state.link.isUp && !state.ledger.covers(held) ? (name: state.name, floor: state.floors[cache.index]) : nil
+        }
+        guard let asked else { return nil }
+        let keys = [names.entry(key.bytes), names.floor]
+        guard let values = await call({ try await $0.read(keys) }) else { return nil }
+        guard values.count == keys.count else {
+            refuse("read(_:) of the store gave \(values.count) answers for \(keys.count) keys")
+            return nil
+        }
+        let there = TierFloor(values[1], in: asked.name)
+        // It was evicted, or other peers have found that the data are older than they were. The next tick sees to it.
+        if there == nil || there != asked.floor { state.withLock { $0.looksAt = .min } }
+        guard let floor = there ?? (values[1] == nil ? asked.floor : nil) else { return nil }
+        guard let record = values[0].flatMap(TierRecord.init), record.stamp > floor.stamp else { return .nothing }
+        if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(floor.state) { return .nothing }
+        return .record(record)
+    }
+}
+
+package enum TierAnswer: Sendable {
+    case record(TierRecord)
+    case nothing
+}

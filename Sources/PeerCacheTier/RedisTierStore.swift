@@ -1,0 +1,229 @@
+package import PeerCacheEngine
+package import PeerCacheRedisClient
+
+/// The tier in a server that speaks the protocol of Redis. Writes have a connection of their own, so that no read waits behind them.
+package final class RedisTierStore: TierBackend {
+    private struct Connections {
+        let reads: RedisConnection
+        let writes: RedisConnection
+        /// Of the script, as the server calls it.
+        let script: [UInt8]
+
+        func close() {
+            reads.close()
+            writes.close()
+        }
+    }
+    /// What stands in the way of using a server. The next attempt may find it mended.
+    package struct Problem: Error, CustomStringConvertible {
+        package let description: String
+    }
+
+    private let address: RedisAddress
+    private let group: any EventLoopGroup
+    private let valueBytesMax: Int
+    private let logger: Logger
+    private let connections = Lock<Connections?>(nil)
+    /// When a warning of a full server was logged last.
+    private let warnedAt = Lock<Int64?>(nil)
+
+    /// - Parameter valueBytesMax: longer ones count as missing.
+    package init(_ address: RedisAddress, group: any EventLoopGroup, valueBytesMax: Int, logger: Logger) {
+        (self.address, self.group, self.valueBytesMax, self.logger) = (address, group, valueBytesMax, logger)
+    }
+
+    deinit { connections.withLock { $0 }?.close() }
+
+    // MARK: TierBackend
+
+    package func connect() async throws -> String {
+        replace(with: nil)
+        let reads = try await open()
+        do {
+            let writes = try await open()
+            guard reads.state == writes.state else {
+                writes.connection.close()
+                throw Problem(description: "two connections led to two servers: \(RedisAddress.oneServer)")
+            }
+            replace(with: Connections(reads: reads.connection, writes: writes.connection, script: writes.script))
+            return writes.state
+        } catch {
+            reads.connection.close()
+            throw error
+        }
+    }
+
+    private func replace(with connections: Connections?) {
+        let old = self.connections.withLock { old in
+            defer { old = connections }
+            return old
+        }
+        old?.close()
+    }
+
+    private func connected() throws -> Connections {
+        guard let connections = connections.withLock({ $0 }) else { throw ChannelError.ioOnClosedChannel }
+        return connections
+    }
+
+    package func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
+        var commands = RedisCommands()
+        // One byte more than there can be: what is longer is not brought here.
+        for key in keys { commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8)) }
+        return try await connected().reads.send(commands).map { reply in
+            guard case .bytes(let bytes) = reply else { throw Self.problem(reply) }
+            return bytes.isEmpty || bytes.count > valueBytesMax ? nil : bytes
+        }
+    }
+
+    package func write(_ entries: [TierWrite]) async throws -> [Bool] {
+        let connections = try connected()
+        var commands = RedisCommands()
+        for entry in entries {
+            let life = entry.lifetime.map { max(1, $0.nanosecondsSaturating / 1_000_000) } ?? 0
+            commands.append(
+                Array("EVALSHA".utf8), connections.script, [UInt8(ascii: "1")], entry.key, entry.value, Array("\(life)".utf8))
+        }
+        var hasRoom = true
+        let answers = try await connections.writes.send(commands).map { reply in
+            guard case .integer(let answer) = reply else { throw Self.problem(reply) }
+            if answer == 2 { hasRoom = false }
+            return answer != 0
+        }
+        if !hasRoom { warnOfRoom() }
+        return answers
+    }
+
+    // MARK: Connecting
+
+    private struct Opened: Sendable {
+        let connection: RedisConnection
+        let state: String
+        let script: [UInt8]
+    }
+
+    private func open() async throws -> Opened {
+        let connection = try await RedisConnection.open(address, group: group, bytesMax: max(valueBytesMax + 1, 1 << 20))
+        do {
+            var commands = RedisCommands()
+            // The first: behind other commands some servers lose its error.
+            if let password = address.password {
+                if let user = address.user { commands.append("AUTH", user, password) } else { commands.append("AUTH", password) }
+            }
+            let logins = commands.count
+            commands.append("INFO", "server")
+            commands.append("INFO", "replication")
+            commands.append("SELECT", "\(address.database)")
+            // No key has this name. A server that takes no writes says so.
+            commands.append("DEL", "peercache:1:")
+            commands.append("SCRIPT", "LOAD", Self.script)
+            let replies = try await connection.send(commands)
+            if let error = replies.prefix(logins).first(where: \.isError) { throw Self.problem(error) }
+            let rest = replies.dropFirst(logins)
+            var info = try Self.info(rest.prefix(2))
+            if Self.isCluster(info) {
+                var question = RedisCommands()
+                question.append("CLUSTER", "INFO")
+                info.merge(try Self.info(try await connection.send(question))) { old, _ in old }
+            }
+            let state = try Self.state(info)
+            if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.problem(error) }
+            guard case .bytes(let script)? = rest.last else { throw Self.problem(.null) }
+            return Opened(connection: connection, state: state, script: script)
+        } catch {
+            connection.close()
+            throw error
+        }
+    }
+
+    /// The lines `name:value` of answers to INFO.
+    package static func info(_ replies: some Sequence<RedisReply>) throws(Problem) -> [Substring: Substring] {
+        var info: [Substring: Substring] = [:]
+        for reply in replies {
+            guard case .bytes(let bytes) = reply else { throw problem(reply) }
+            for line in String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
+                guard let colon = line.firstIndex(of: ":") else { continue }
+                info[line[..<colon]] = line[line.index(after: colon)...]
+            }
+        }
+        return info
+    }
+
+    private static func mode(_ info: [Substring: Substring]) -> Substring? { info["redis_mode"] ?? info["server_mode"] }
+
+    private static func isCluster(_ info: [Substring: Substring]) -> Bool { mode(info) == "cluster" }
+
+    /// Between the `run_id` and the replication id of a state's name.
+    static let replication = " master_replid:"
+
+    /// A name for the server's data, from what INFO says; another one after each start, and on each other server. The replication id tells of a server that
+    /// was a replica for a while: it goes on with what it was sent then, under its old `run_id`.
+    package static func state(_ info: [Substring: Substring]) throws(Problem) -> String {
+        if mode(info) == "sentinel" { throw Problem(description: "this is a Sentinel: \(RedisAddress.oneServer)") }
+        // One server can have all of a cluster, as in the emulated mode of Dragonfly.
+        if isCluster(info), info["cluster_size"] != "1" {
+            throw Problem(description: "this server is part of a cluster: \(RedisAddress.oneServer)")
+        }
+        if let role = info["role"], role != "master" { throw Problem(description: "this server is a replica: \(RedisAddress.oneServer)") }
+        switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
+        case ("", ""):
+            throw Problem(description: "INFO has neither run_id nor master_replid, so that nobody would notice when older data come back")
+        case ("", let id), (let id, ""): return String(id)
+        case (let run, let replication): return "\(run)\(Self.replication)\(replication)"
+        }
+    }
+
+    private static func problem(_ reply: RedisReply) -> Problem {
+        guard case .error(let text) = reply else { return Problem(description: "the server gave an answer of another kind") }
+        let advice =
+            switch text.prefix(while: { $0 != " " }) {
+            case "NOAUTH": "; give the URL a password: redis://:password@host"
+            case "WRONGPASS": "; check the user and the password in the URL"
+            case "NOPERM":
+                "; the user needs SELECT, INFO, GETRANGE, SET, DEL, EVALSHA and SCRIPT LOAD, for keys peercache:1:*; with a cluster of one server also CLUSTER INFO"
+            default: ""
+            }
+        return Problem(description: text + advice)
+    }
+
+    /// Once a minute at most.
+    private func warnOfRoom() {
+        let now = ClusterClock.monotonicNanoseconds
+        let warns = warnedAt.withLock { last in
+            guard last.map({ now - $0 > 60_000_000_000 }) ?? true else { return false }
+            last = now
+            return true
+        }
+        if warns {
+            logger.warning(
+                "the tier's server has no room for new values: set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
+        }
+    }
+
+    // MARK: Writing
+
+    /// Stores a value unless there is a newer one: 1 if it did, 0 if there is, 2 if there was no room. Stamps are compared byte by byte, as Lua compares
+    /// strings by the server's language. In place of a value that does not fit a removal is left; after a DEL, which a full server allows, it takes that.
+    private static let script = """
+        local key, new, life = KEYS[1], ARGV[1], ARGV[2]
+        local old = redis.call('GETRANGE', key, 1, 12)
+        for i = 1, #old do
+          local there, here = string.byte(old, i), string.byte(new, i + 1)
+          if there > here then return 0 end
+          if there < here then break end
+        end
+        local answer
+        if life == '0' then answer = redis.pcall('SET', key, new) else answer = redis.pcall('SET', key, new, 'PX', life) end
+        if not answer['err'] then return 1 end
+        if not string.find(answer['err'], 'memory', 1, true) then return answer end
+        if #old > 0 then
+          redis.call('DEL', key)
+          redis.pcall('SET', key, string.sub(new, 1, 13), 'PX', '600000')
+        end
+        return 2
+        """
+}
+
+extension RedisReply {
+    fileprivate var isError: Bool { if case .error = self { true } else { false } }
+}

@@ -1,0 +1,82 @@
+internal import PeerCacheEngine
+
+/// What the store is told although nothing has changed here.
+extension Tier {
+    /// Changes that may wait to be told before more are looked for.
+    private static let waitingMax = 512
+
+    /// A former owner that died may not have told the store of its last changes. This peer has copies of them, and tells it again.
+    func takeOver() {
+        let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
+        let (former, outage) = state.withLock { state in
+            defer { state.routing = routing }
+            return (state.routing, state.link.outage(at: now))
+        }
+        guard let former, former.digest != routing.digest, !former.placement.isEmpty, routing.myIndex != nil else { return }
+        // Since the last outage, as far as this peer has seen it, and a while for what is always on its way.
+        let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
+        let since = clock > age ? clock - age : 0
+        _ = tasks.start {
+            for slot in Slot.all where routing.placement.owner(of: slot) == routing.me && former.placement.owner(of: slot) != former.me {
+                self.noteHeld(slot, since: since)
+            }
+            self.tell()
+        }
+    }
+
+    /// The store's data are others than before: it is told all that this peer owns and holds. One slot after another, when it knows of those before.
+    func fill() {
+        let name: String? = state.withLock { state in
+            let isReady = state.link.isUp && !state.isFounding && !state.floors.isEmpty
+            guard isReady, state.filled != state.name, !state.isFilling else { return nil }
+            state.isFilling = true
+            state.filled = state.name
+            return state.name
+        }
+        guard let name else { return }
+        let task = tasks.start {
+            let isComplete = await self.fill(name)
+            self.state.withLock { state in
+                state.isFilling = false
+                if !isComplete { state.filled = "" }
+            }
+        }
+        if task == nil { state.withLock { ($0.isFilling, $0.filled) = (false, "") } }
+    }
+
+    private func fill(_ name: String) async -> Bool {
+        guard caches.all.contains(where: { part(of: $0) != nil && replicator.store.usage(of: $0.index).entries > 0 }) else { return true }
+        for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
+            // A slot that is being taken over may still receive newer entries.
+            while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {
+                guard cluster.routing.placement.owner(of: slot) == cluster.me else { return false }
+                guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return false }
+            }
+            noteHeld(slot, since: 0)
+            while pendingCount > Self.waitingMax {
+                tell()
+                guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return false }
+                // What remains is told when the store is back.
+                guard state.withLock({ $0.link.isUp && $0.name == name }) else { return false }
+            }
+        }
+        tell()
+        return true
+    }
+
+    /// - Parameter since: Entries older than this time, in milliseconds since 1970, are left out.
+    private func noteHeld(_ slot: Slot, since: UInt64) {
+        let caches = caches.byIndex
+        var changes: [(HeldKey, Stamp)] = []
+        for bucket in BucketIndex.all(of: slot) {
+            _ = replicator.store.readBucket(bucket, now: cluster.clock.tick(), valueBytesMax: { 0 }) { id, key, info, _ in
+                guard info.stamp.milliseconds >= since, part(of: caches[id.cache]) != nil else { return }
+                changes.append((HeldKey(cache: id.cache, bytes: Array(key)), info.stamp))
+            }
+        }
+        for (key, stamp) in changes {
+            guard let hash = caches[key.cache]?.hash(key.bytes) else { continue }
+            note(key, hash: hash, stamp)
+        }
+    }
+}

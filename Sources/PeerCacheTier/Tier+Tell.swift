@@ -1,0 +1,175 @@
+package import PeerCacheEngine
+
+/// What the store is told: floors of caches, and keys that have changed with what this peer holds of them now.
+extension Tier {
+    /// How long the store keeps removals, and values beyond their end: an older write that is late must find them.
+    private static let removalFor = Duration.seconds(600), lateFor = Duration.seconds(60)
+    /// Of one operation, but for a single value that is longer.
+    private static let bytesMax = 1 << 20
+
+    // MARK: Floors
+
+    /// Sees to it that each cache has a floor of the store's present state: without one nothing counts that the store has of it. Floors are read again
+    /// from time to time, as a full server drops first what is read least.
+    package func found() {
+        let caches = caches.all.filter { part(of: $0) != nil }
+        // Each cache's floor about once a second, by all peers together.
+        let pause = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
+        let (looked, isMissing, name) = state.withLock { state -> ([UntypedCache], Bool, String) in
+            let now = ClusterClock.monotonicNanoseconds
+            guard state.link.isUp, !state.isFounding else { return ([], false, "") }
+            let missing = caches.filter { state.floors[$0.index] == nil }
+            guard !missing.isEmpty || now >= state.looksAt else { return ([], false, "") }
+            if missing.isEmpty { state.looksAt = now + pause }
+            state.isFounding = !missing.isEmpty
+            return (missing.isEmpty ? caches : missing, !missing.isEmpty, state.name)
+        }
+        guard !looked.isEmpty else { return }
+        let task = tasks.start {
+            await self.found(looked, name)
+            if isMissing { self.state.withLock { $0.isFounding = false } }
+            self.tell()
+        }
+        if task == nil, isMissing { state.withLock { $0.isFounding = false } }
+    }
+
+    private func found(_ caches: [UntypedCache], _ name: String) async {
+        let keys = caches.compactMap { part(of: $0)?.names.floor }
+        guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
+        for (cache, value) in zip(caches, values) {
+            let there = TierFloor(value, in: name), now = cluster.mint(above: .zero)
+            // The clock may have been set back since.
+            let since = min(part(of: cache)?.since ?? now, now)
+            let isOther = state.withLock { state in
+                guard state.name == name else { return false }
+                let known = state.floors[cache.index]
+                if let there, there.stamp >= known?.stamp ?? .zero {
+                    state.floors[cache.index] = there
+                    return false
+                }
+                let former = value.flatMap(TierRecord.init)
+                if known != nil, there == nil, former != nil {
+                    state.floors[cache.index] = nil
+                    return true
+                }
+                // Entries of another state do not count anyway. Where there is no floor and none is known, the store may have dropped it, and with it the
+                // knowledge of what was cleared before this peer had the cache. What it has written since counts.
+                let floor = known ?? TierFloor(stamp: former?.stamp.successor ?? (state.isNew ? Stamp.zero.successor : since), state: name)
+                state.floors[cache.index] = floor
+                state.ledger.clear(cache.index, upTo: floor.stamp, keepsChanges: true)
+                return false
+            }
+            // Its name is asked for anew.
+            if isOther { return refuse("other peers have found other data there") }
+        }
+    }
+
+    // MARK: Changes
+
+    /// Starts telling the store what it does not know, if that can be done and is not under way.
+    package func tell() {
+        let begins = state.withLock { state in
+            // What is written before its floor would be below it.
+            guard state.link.isUp, !state.isTelling, !state.isFounding, !state.ledger.isEmpty else { return false }
+            state.isTelling = true
+            return true
+        }
+        guard begins else { return }
+        if tasks.start({ await self.tellAll() }) == nil { state.withLock { $0.isTelling = false } }
+    }
+
+    private func tellAll() async {
+        while true {
+            let (batch, floors) = state.withLock { state in
+                let batch = state.link.isUp ? state.ledger.take() : .init()
+                if batch.isEmpty { state.isTelling = false }
+                for floor in batch.floors {
+                    let known = state.floors[floor.cache] ?? TierFloor(stamp: .zero, state: state.name)
+                    state.floors[floor.cache] = TierFloor(stamp: max(known.stamp, floor.stamp), state: known.state)
+                }
+                return (batch, state.floors)
+            }
+            guard !batch.isEmpty else { return }
+            guard await tell(batch, floors) else {
+                // The next tick tries again.
+                return state.withLock { state in
+                    state.ledger.putBack(batch)
+                    state.isTelling = false
+                }
+            }
+            for waiter in state.withLock({ $0.ledger.told(batch) }) { waiter() }
+        }
+    }
+
+    private func tell(_ batch: Outbox.Batch, _ floors: [CacheIndex: TierFloor]) async -> Bool {
+        let caches = caches.byIndex
+        // Of a cache that was registered just now: this goes on when its floor is known.
+        guard batch.changes.allSatisfy({ floors[$0.key.cache] != nil || part(of: caches[$0.key.cache]) == nil }) else {
+            found()
+            return false
+        }
+        var entries: [TierWrite] = [], byteCount = 0
+        for floor in batch.floors {
+            guard let tier = part(of: caches[floor.cache]), let state = floors[floor.cache]?.state else { continue }
+            entries.append((key: tier.names.floor, value: TierRecord(floor.stamp, .floor(state: state)).bytes, lifetime: nil))
+        }
+        for change in batch.changes {
+            guard let cache = caches[change.key.cache], let tier = part(of: cache), let floor = floors[change.key.cache] else { continue }
+            let entry = entry(change, cache, tier.names, state: TierRecord.fingerprint(floor.state))
+            if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
+                guard await write(entries) else { return false }
+                (entries, byteCount) = ([], 0)
+            }
+            entries.append(entry)
+            byteCount += entry.value.count
+        }
+        if entries.isEmpty { return true }
+        return await write(entries)
+    }
+
+    /// What this peer holds of a key; if that is nothing, the removal of what is older than the change. The store may have the changed value itself, which
+    /// was evicted here since. Values with tags stay with the peers: only they know which tags were removed.
+    private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierNames, state: UInt64) -> TierWrite {
+        let name = names.entry(change.key.bytes)
+        guard let found = cache.held(HashedKey(bytes: change.key.bytes, hash: change.hash)), found.tags.isEmpty else {
+            return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.removalFor)
+        }
+        let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
+        let content = TierRecord.Content.value(
+            Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
+        let life = found.ttlMilliseconds.map { min(Duration(milliseconds: $0), keepFor) } ?? keepFor
+        return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: life + Self.lateFor)
+    }
+
+    private func write(_ entries: [TierWrite]) async -> Bool {
+        let byteCount = entries.reduce(0) { $0 + $1.value.count }
+        guard let answers = await call(sending: byteCount, { try await $0.write(entries) }) else { return false }
+        guard answers.count == entries.count else {
+            refuse("write(_:) of the store gave \(answers.count) answers for \(entries.count) entries")
+            return false
+        }
+        let refused = zip(entries, answers).filter { !$0.1 }.map(\.0)
+        if refused.isEmpty { return true }
+        return await overrule(refused)
+    }
+
+    /// Something newer is there: another owner was faster. Or the whole cluster has started anew since, with a clock that is behind the former one.
+    private func overrule(_ refused: [TierWrite]) async -> Bool {
+        let keys = refused.map(\.key)
+        guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }
+        // Clocks of peers that talk to each other differ by much less.
+        let now = cluster.milliseconds + 500
+        let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
+            guard let there = value.flatMap(TierRecord.init), there.stamp.milliseconds > now, var record = TierRecord(entry.value) else {
+                return nil
+            }
+            record.stamp = there.stamp.successor
+            return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)
+        }
+        if entries.isEmpty { return true }
+        return await call({ try await $0.write(entries) }) != nil
+    }
+
+    /// A key has changed: the store is not asked for it until it has been told.
+    package func note(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) { state.withLock { _ = $0.ledger.note(key, hash: hash, stamp) } }
+}
