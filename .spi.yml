@@ -1,0 +1,5 @@
+version: 1
+builder:
+  configs:
+    - documentation_targets: [PeerCache]
+      platform: linux
