@@ -77,7 +77,7 @@ package final class ChangeSignal: Sendable {
     }
 
     private func end(_ id: UInt64, at deadlineNanoseconds: Int64) async {
-        do { try await Task.sleep(for: .nanoseconds(deadlineNanoseconds - ClusterClock.monotonicNanoseconds)) } catch { return }
+        do { try await ClusterClock.sleep(for: .nanoseconds(deadlineNanoseconds - ClusterClock.monotonicNanoseconds)) } catch { return }
         end(id)
     }
 

@@ -165,7 +165,15 @@ package final class ClusterClock: Sendable {
     /// Milliseconds since 1970. It may be set at any time: nothing is timed by it.
     package static var wallMilliseconds: UInt64 { UInt64(max(0, read(CLOCK_REALTIME) / 1_000_000)) }
 
+    /// Suspends the task, on the simulated clock if there is one. Use this instead of `Task.sleep`, which tests cannot fast-forward.
+    package static func sleep(for duration: Duration) async throws {
+        if let runtime = CurrentRuntime.simulated { try await runtime.sleep(for: duration) } else { try await Task.sleep(for: duration) }
+    }
+
     private static func read(_ clock: clockid_t) -> Int64 {
+        if let runtime = CurrentRuntime.simulated, clock != CLOCK_PROCESS_CPUTIME_ID {
+            return clock == CLOCK_REALTIME ? runtime.wallNanoseconds : runtime.monotonicNanoseconds
+        }
         var time = timespec()
         clock_gettime(clock, &time)
         return Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec)

@@ -33,6 +33,9 @@ extension PeerTransport {
         do {
             let found = try await AddressResolver.addresses(of: configuration.bind.host, port: port)
             let address = found.first ?? PeerAddress(host: configuration.bind.host, port: port)
+            if let loop = configuration.group as? any SimulatedEventLoop {
+                return try loop.listen(at: address, childInitializer: initializeAccepted)
+            }
             return try await ServerBootstrap(group: configuration.group)
                 .serverChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
@@ -46,19 +49,20 @@ extension PeerTransport {
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .childChannelOption(.writeBufferWaterMark, value: Self.waterMark)
                 .childChannelOption(.maxMessagesPerRead, value: 4)
-                .childChannelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        guard let id = self.admit(channel) else { throw ChannelError.ioOnClosedChannel }
-                        let handler = PeerChannelHandler(
-                            id: id, owner: self,
-                            phase: .listening(ListenerHandshake(self.configuration.handshake), hasAnswered: false))
-                        try self.configuration.tls?.secure(channel, isDialer: false) { self.mayAgree(with: $0) }
-                        try channel.pipeline.syncOperations.addHandler(handler)
-                        Self.setLimits(channel)
-                    }
-                }
+                .childChannelInitializer(initializeAccepted)
                 .bind(to: SocketAddress(ipAddress: address.host, port: Int(address.port))).get()
         } catch { throw BindError(address: configuration.bind, underlying: error) }
+    }
+
+    private func initializeAccepted(_ channel: any Channel) -> EventLoopFuture<Void> {
+        channel.eventLoop.makeCompletedFuture {
+            guard let id = admit(channel) else { throw ChannelError.ioOnClosedChannel }
+            let handler = PeerChannelHandler(
+                id: id, owner: self, phase: .listening(ListenerHandshake(configuration.handshake), hasAnswered: false))
+            try configuration.tls?.secure(channel, isDialer: false) { self.mayAgree(with: $0) }
+            try channel.pipeline.syncOperations.addHandler(handler)
+            Self.setLimits(channel)
+        }
     }
 
     /// Small, as gossip cannot overtake what has been written to the channel.
@@ -88,29 +92,36 @@ extension PeerTransport {
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
         state.withLock { $0.hellos[id] = OwnHello(bytes: handshake.hello) }
         // Connecting alone has the limit; a handshake of two more round trips over a long way may take longer than the shortest one.
-        let deadline = NIODeadline.now() + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
-        let bootstrap = ClientBootstrap(group: configuration.group)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(.writeBufferWaterMark, value: Self.waterMark)
-            .channelOption(.maxMessagesPerRead, value: 4)
-            .connectTimeout(.nanoseconds(limit.nanosecondsSaturating))
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    guard self.keep(channel) else { throw ChannelError.ioOnClosedChannel }
-                    try self.configuration.tls?.secure(channel, isDialer: true)
-                    try channel.pipeline.syncOperations.addHandler(
-                        PeerChannelHandler(id: id, owner: self, phase: .dialing(handshake), deadline: deadline))
-                    Self.setLimits(channel)
-                }
+        let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
+        connect(to: address, within: limit) { channel in
+            channel.eventLoop.makeCompletedFuture {
+                guard self.keep(channel) else { throw ChannelError.ioOnClosedChannel }
+                try self.configuration.tls?.secure(channel, isDialer: true)
+                try channel.pipeline.syncOperations.addHandler(
+                    PeerChannelHandler(id: id, owner: self, phase: .dialing(handshake), deadline: deadline))
+                Self.setLimits(channel)
             }
-        // Given a host, even an IP address, NIO waits for the system's resolver, behind other look-ups.
-        let ip = try? SocketAddress(ipAddress: address.host, port: Int(address.port))
-        (ip.map(bootstrap.connect(to:)) ?? bootstrap.connect(host: address.host, port: Int(address.port))).whenFailure { error in
+        }.whenFailure { error in
             _ = self.noteShortage(error)
             // The handler saw no open channel, so it reports nothing.
             let evidence = Evidence(error)
             self.report(id, evidence == .resetByPeer ? .refused : evidence)
         }
+    }
+
+    private func connect(
+        to address: PeerAddress, within limit: Duration, initializer: @escaping SimulatedEventLoop.ChannelInitializer
+    ) -> EventLoopFuture<any Channel> {
+        if let loop = configuration.group as? any SimulatedEventLoop { return loop.connect(to: address, initializer: initializer) }
+        let bootstrap = ClientBootstrap(group: configuration.group)
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(.writeBufferWaterMark, value: Self.waterMark)
+            .channelOption(.maxMessagesPerRead, value: 4)
+            .connectTimeout(.nanoseconds(limit.nanosecondsSaturating))
+            .channelInitializer(initializer)
+        // Given a host, even an IP address, NIO waits for the system's resolver, behind other look-ups.
+        let ip = try? SocketAddress(ipAddress: address.host, port: Int(address.port))
+        return ip.map(bootstrap.connect(to:)) ?? bootstrap.connect(host: address.host, port: Int(address.port))
     }
 
     /// Warns when the system has nothing left for a further connection, once a minute at most. False: the error is another one.

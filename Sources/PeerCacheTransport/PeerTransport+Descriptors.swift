@@ -13,7 +13,7 @@ extension PeerTransport {
     func monitorDescriptors() async {
         while !Task.isCancelled, !state.withLock({ $0.isStopped }) {
             if FileDescriptors.isNearLimit { conserveDescriptors() } else { state.withLock { $0.isNearDescriptorLimit = false } }
-            try? await Task.sleep(for: ClusterClock.untilNextTick + .milliseconds(900))
+            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick + .milliseconds(900))
         }
     }
 

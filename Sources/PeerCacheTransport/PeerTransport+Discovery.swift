@@ -45,7 +45,7 @@ extension PeerTransport {
             do { continuation.yield(.success(try await body())) } catch { continuation.yield(.failure(error)) }
         }
         let timer = Task {
-            try? await Task.sleep(for: limit)
+            try? await ClusterClock.sleep(for: limit)
             continuation.finish()
         }
         defer {

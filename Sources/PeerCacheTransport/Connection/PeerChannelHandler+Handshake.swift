@@ -120,7 +120,7 @@ extension PeerChannelHandler {
     /// Ten times a second, at the same moments for all connections: an idle peer wakes once for all of them.
     private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
         let period: UInt64 = 100_000_000
-        let next = NIODeadline.uptimeNanoseconds((NIODeadline.now().uptimeNanoseconds / period + 1) * period)
+        let next = NIODeadline.uptimeNanoseconds((eventLoop.now.uptimeNanoseconds / period + 1) * period)
         let handler = NIOLoopBound(self, eventLoop: eventLoop)
         sweeper = eventLoop.scheduleTask(deadline: next) {
             let now = ClusterClock.monotonicNanoseconds

@@ -58,7 +58,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         let channel = context.channel
         activeNanoseconds = ClusterClock.monotonicNanoseconds
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
-        timeout = context.eventLoop.scheduleTask(deadline: min(deadline, .now() + Self.handshakeTimeout)) {
+        timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
             // The kernel accepts connections for a stopped process, too, so this is a timeout and no refusal.
             if handler.value.evidence == nil { handler.value.evidence = .timedOut }
             channel.close(promise: nil)

@@ -57,7 +57,7 @@ package final class MutualTLS: Sendable {
 
     /// Looks at the files until cancelled. Not at each new connection: reading may take long, and these begin on event loops.
     package func follow() async {
-        while (try? await Task.sleep(for: period)) != nil { refresh() }
+        while (try? await ClusterClock.sleep(for: period)) != nil { refresh() }
     }
 
     /// Takes in what has changed; open connections go on. What does not fit together may be half written, and the next look finds the rest.

@@ -1,0 +1,59 @@
+package import NIOCore
+package import PeerCacheCore
+
+#if canImport(Glibc)
+internal import Glibc
+#elseif canImport(Musl)
+internal import Musl
+#elseif canImport(Darwin)
+internal import Darwin
+#endif
+
+/// Replaces the system's clocks and threads in a test. `Tests/Support/PeerCacheTestRuntime` implements it.
+package protocol SimulatedRuntime: AnyObject, Sendable {
+    var monotonicNanoseconds: Int64 { get }
+    var wallNanoseconds: Int64 { get }
+    func sleep(for duration: Duration) async throws
+    /// Suspends until the simulation has run other work, after which a condition may have changed.
+    func waitForProgress() async throws
+    func execute(_ work: @escaping @Sendable () -> Void)
+    func makeEventLoop() -> any SimulatedEventLoop
+}
+
+/// An event loop on an in-memory network. A transport that runs on one opens no sockets.
+package protocol SimulatedEventLoop: EventLoop {
+    typealias ChannelInitializer = @Sendable (any Channel) -> EventLoopFuture<Void>
+
+    /// Returns a listener that accepts connections once its `autoRead` option is set.
+    func listen(at address: PeerAddress, childInitializer: @escaping ChannelInitializer) throws -> any Channel
+    func connect(to address: PeerAddress, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
+    /// A paused event loop queues its work, like that of a stopped process.
+    func setPaused(_ isPaused: Bool)
+}
+
+/// Finds the ``SimulatedRuntime`` that runs the calling thread.
+package enum CurrentRuntime {
+    private static let key = {
+        var key = pthread_key_t()
+        pthread_key_create(&key, nil)
+        return key
+    }()
+
+    /// Always nil in release builds, so that reading the clock costs nothing extra.
+    package static var simulated: (any SimulatedRuntime)? {
+        #if DEBUG
+        pthread_getspecific(key)?.load(as: (any SimulatedRuntime).self)
+        #else
+        nil
+        #endif
+    }
+
+    /// Makes `runtime` the calling thread's runtime while `body` runs.
+    package static func withSimulated(_ runtime: any SimulatedRuntime, _ body: () -> Void) {
+        withUnsafePointer(to: runtime) { pointer in
+            pthread_setspecific(key, pointer)
+            body()
+            pthread_setspecific(key, nil)
+        }
+    }
+}
