@@ -208,7 +208,7 @@ extension CachePeer {
                 let began = ClusterClock.monotonicNanoseconds
                 if core.updater.update(core, view: view) { took = ClusterClock.monotonicNanoseconds - began }
             }
-            try? await Task.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
+            try? await ClusterClock.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
         }
     }
 
@@ -223,7 +223,7 @@ extension CachePeer {
         let others = transport.view?.placed.map(\.id).filter { $0 != core.me } ?? []
         transport.leave()
         let deadline = ClusterClock.monotonicNanoseconds &+ core.configuration.handOverTimeout.nanosecondsSaturating
-        try? await Task.sleep(for: core.configuration.leaveGrace)
+        try? await ClusterClock.sleep(for: core.configuration.leaveGrace)
         let isHandedOver = await handOver(transport, others, deadline)
         if await !core.pendingRemovals.drain(core, within: .seconds(1)) {
             core.logger.warning(

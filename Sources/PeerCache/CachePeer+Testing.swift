@@ -17,7 +17,7 @@ extension CachePeer {
         core.beginAlone()
         core.tasks.start { [weak core] in
             if let core { await core.tier?.start(core) }
-            while !Task.isCancelled, core?.keepHouseAlone() != nil { try? await Task.sleep(for: ClusterClock.untilNextTick) }
+            while !Task.isCancelled, core?.keepHouseAlone() != nil { try? await ClusterClock.sleep(for: ClusterClock.untilNextTick) }
         }
     }
 

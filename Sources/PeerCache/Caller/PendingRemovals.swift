@@ -220,7 +220,7 @@ final class PendingRemovals: Sendable {
         let deadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
         while !isIdle, ClusterClock.monotonicNanoseconds < deadline {
             tick(core)
-            guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { break }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { break }
         }
         return isIdle
     }

@@ -140,7 +140,7 @@ extension LocalPeer {
         for _ in 0..<Self.fetchesMax where directory.connection(to: other) != nil {
             fetched = await cache.fetch(wanted, from: other, patience: Self.questionPatience, orExpired: true)
             guard case .unknown = fetched else { break }
-            guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { break }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(50))) != nil else { break }
         }
         if case .held(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
             let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.ttl(of: found)

@@ -130,7 +130,7 @@ final class Replicator: Sendable {
             tick(core)
             core.voters.tick(core)
             let isBusy = core.voters.isBusy || state.withLock { $0.machine.isBusy }
-            try? await Task.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
         }
     }
 

@@ -42,7 +42,7 @@ extension KeyOwner {
     /// A locked write waits here instead of being refused, because a refusal would release its lock in the middle of the transaction.
     func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
         while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
-            guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }
     }
 

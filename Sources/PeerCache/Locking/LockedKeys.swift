@@ -67,7 +67,7 @@ package struct LockedKeys: Sendable {
     /// - Parameter body: calls ``ByteCache/lock(_:_:valueBytesMax:until:)``, and releases all of its locks if that throws.
     package static func retrying<Result>(_ body: () async throws -> Result) async throws -> Result {
         while true {
-            do { return try await body() } catch is Refused { try await Task.sleep(for: .milliseconds(10)) }
+            do { return try await body() } catch is Refused { try await ClusterClock.sleep(for: .milliseconds(10)) }
         }
     }
 

@@ -61,7 +61,7 @@ final class PlacementGate: Sendable {
                 progress = expireIdleLocks(in: queues, after: timeouts.idle, progress, now: now)
                 nextCheck = ClusterClock.monotonicNanoseconds + Self.checkIntervalNanoseconds
             }
-            try? await Task.sleep(for: .milliseconds(1))
+            try? await ClusterClock.sleep(for: .milliseconds(1))
         }
     }
 

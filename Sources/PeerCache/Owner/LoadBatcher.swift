@@ -114,7 +114,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             let now = state.withLock { $0.gathering[origin] == batch ? $0.batches[batch]?.keys.count : nil }
             guard let now, now > count else { break }
             count = now
-            try? await Task.sleep(for: Self.pause)
+            try? await ClusterClock.sleep(for: Self.pause)
         }
         let keys = state.withLock { state in
             if state.gathering[origin] == batch { state.gathering[origin] = nil }

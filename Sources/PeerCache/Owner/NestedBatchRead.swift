@@ -1,4 +1,5 @@
 internal import PeerCacheCore
+internal import PeerCacheTransport
 
 /// A loader's read of a cache that has a batch loader.
 ///
@@ -107,10 +108,10 @@ struct NestedBatchRead: Sendable {
         try await withThrowingTaskGroup(of: Result.self) { group in
             group.addTask { try await shared() }
             group.addTask {
-                try await Task.sleep(for: delay)
+                try await ClusterClock.sleep(for: delay)
                 do { return try await fallback() } catch let error as PeerCacheError where error.code == .overloaded {
                     // The shared read can still succeed. This task is cancelled when it ends.
-                    try await Task.sleep(for: cache.options.loadTimeout)
+                    try await ClusterClock.sleep(for: cache.options.loadTimeout)
                     throw error
                 }
             }

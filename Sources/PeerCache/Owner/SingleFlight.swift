@@ -210,7 +210,7 @@ final class SingleFlight: Sendable {
             leave(id, with: result, isHolder: false)
         }
         // No task can be started: too many wait already.
-        guard let timer = timers.start({ if (try? await Task.sleep(for: patience)) != nil { end() } }) else { return end() }
+        guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: patience)) != nil { end() } }) else { return end() }
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
             return state.waiting[id] == nil

@@ -35,7 +35,7 @@ struct StrictCache: Consistency, KeyHolder {
             if voters.count >= scheme.votersMin, let result = try await attempt(routing, voters) { return result }
             guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
             // The peers do not agree on the voters yet.
-            try await Task.sleep(for: pause)
+            try await ClusterClock.sleep(for: pause)
             pause = min(pause * 2, Self.pauseMax)
         }
     }

@@ -95,7 +95,7 @@ final class RegionLink: WriteFollower {
                     "the way to another region ended, and begins anew", metadata: [LogKey.error.rawValue: "\(error)"])
             }
             state.withLock { $0.observer = nil }
-            try? await Task.sleep(for: .seconds(1))
+            try? await ClusterClock.sleep(for: .seconds(1))
         }
         tasks.withLock { $0.stop() }
         followers.withLock { $0.stop() }
@@ -272,7 +272,7 @@ final class RegionLink: WriteFollower {
         let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
         var answer = answer, reply = answer
         for _ in 0..<Self.asksMax {
-            if reply.isForLater, (try? await Task.sleep(for: .seconds(1))) == nil { return }
+            if reply.isForLater, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
             let value = cache.written(by: change)
             switch answer.next(isHeld: value != nil) {
             case .bring(let seen):

@@ -73,7 +73,7 @@ final class Regions: Sendable {
     func leave(_ core: LocalPeer) async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
         while links.contains(where: { $0.isReached && !$0.untold.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
-            guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return }
         }
         let copied = recent.withLock { $0.buckets }
         for link in links {

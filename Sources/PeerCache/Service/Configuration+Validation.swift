@@ -81,8 +81,8 @@ extension CachePeerConfiguration {
         try admin?.validate()
         try validateRegions()
         try check(
-            ClientBootstrap(validatingGroup: eventLoopGroup) != nil, "eventLoopGroup", "a \(type(of: eventLoopGroup))",
-            "use a MultiThreadedEventLoopGroup of NIOPosix")
+            ClientBootstrap(validatingGroup: eventLoopGroup) != nil || eventLoopGroup is any SimulatedEventLoop, "eventLoopGroup",
+            "a \(type(of: eventLoopGroup))", "use a MultiThreadedEventLoopGroup of NIOPosix")
 
         let source = try discovery.source()
         let security = try handshakeSecurity()

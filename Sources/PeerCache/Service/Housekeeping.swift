@@ -45,7 +45,7 @@ struct Housekeeping {
             if rounds % LocalPeer.adviceRounds == LocalPeer.adviceRounds - 1 { core.logAdvice(transport) }
             if rounds == Self.aloneRounds { core.warnIfAlone() }
             rounds += 1
-            try? await Task.sleep(for: ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
         }
         report(transport)
     }

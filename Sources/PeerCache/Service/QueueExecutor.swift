@@ -1,4 +1,5 @@
 internal import Dispatch
+internal import PeerCacheTransport
 
 /// Runs long computations one at a time on a dispatch queue, so that they do not occupy the threads of the application's tasks.
 ///
@@ -8,7 +9,9 @@ final class QueueExecutor: TaskExecutor {
 
     init(label: String) { queue = DispatchQueue(label: label) }
 
-    func execute(_ body: @escaping @Sendable () -> Void) { queue.async(execute: body) }
+    func execute(_ body: @escaping @Sendable () -> Void) {
+        if let runtime = CurrentRuntime.simulated { runtime.execute(body) } else { queue.async(execute: body) }
+    }
 
     func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)

@@ -53,12 +53,12 @@ extension Tier {
             // A slot that is being taken over may still receive newer entries.
             while core.replicator.availability(of: slot) != .owner || !core.lease.isHeld {
                 guard core.table.routing.placement.owner(of: slot) == core.me else { return false }
-                guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { return false }
+                guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return false }
             }
             noteHeld(slot, since: 0, core)
             while pendingCount > Self.waitingMax {
                 tell(core)
-                guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return false }
+                guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
                 // What remains is told when the store is back.
                 guard state.withLock({ $0.link.isUp && $0.name == name }) else { return false }
             }

@@ -210,7 +210,7 @@ final class Tier: Sendable {
     func drain(within patience: Duration) async {
         let deadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
         while state.withLock({ $0.link.isUp && !$0.ledger.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
-            guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }
     }
 
