@@ -128,7 +128,7 @@ public final class TestCluster: Sendable {
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.advertise = nil
         configuration.discovery = .custom(Addresses { [weak self] in self?.peers.compactMap(\.address) ?? [] })
-        let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let eventLoops: any EventLoopGroup = CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup(numberOfThreads: 1)
         configuration.eventLoopGroup = eventLoops
         let clock = clock
         let time = ClusterClock(
@@ -160,7 +160,7 @@ public final class TestCluster: Sendable {
     /// - Throws: ``TestClusterError`` after 60 s, with what the peers say.
     public func settle() async throws { try await wait(for: "the peers agree") { state.withLock(\.self).isSettled } }
 
-    /// Polls, as there is no single signal for what several peers think.
+    /// Polls on real sockets, because there is no single signal for the state of several peers.
     func wait(for what: String, _ condition: () -> Bool) async throws {
         let deadline = ClusterClock.monotonicNanoseconds &+ 60_000_000_000
         while !condition() {
@@ -169,7 +169,11 @@ public final class TestCluster: Sendable {
                 let states = members.map { "\($0.peer.address ?? $0.peer.id): \($0.peer.readiness.reasons)" }
                 throw TestClusterError(description: "not within 60 s: \(what). \(states.joined(separator: "; "))")
             }
-            try await Task.sleep(for: .milliseconds(2))
+            if let runtime = CurrentRuntime.simulated {
+                try await runtime.waitForProgress()
+            } else {
+                try await Task.sleep(for: .milliseconds(2))
+            }
         }
     }
 }

@@ -1,7 +1,6 @@
 internal import Dispatch
 internal import Logging
 internal import NIOCore
-internal import NIOPosix
 internal import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheTransport
@@ -17,14 +16,14 @@ final class TestMember: Sendable {
     }
 
     let peer: CachePeer
-    private let eventLoops: MultiThreadedEventLoopGroup
+    private let eventLoops: any EventLoopGroup
     private let services: ServiceGroup
     private let kills: AsyncStream<Never>, killer: AsyncStream<Never>.Continuation
     private let changes = ChangeSignal()
     private let state = Lock(State())
 
     /// - Parameter eventLoops: of this peer alone; they end with it.
-    init(_ peer: CachePeer, _ eventLoops: MultiThreadedEventLoopGroup) {
+    init(_ peer: CachePeer, _ eventLoops: any EventLoopGroup) {
         self.peer = peer
         self.eventLoops = eventLoops
         services = ServiceGroup(configuration: ServiceGroupConfiguration(services: [peer], logger: peer.logger))
@@ -94,6 +93,7 @@ final class TestMember: Sendable {
             return true
         }
         guard isNew else { return }
+        if let loop = eventLoops as? any SimulatedEventLoop { return loop.setPaused(true) }
         await withCheckedContinuation { continuation in
             eventLoops.next().execute {
                 continuation.resume()
@@ -108,5 +108,6 @@ final class TestMember: Sendable {
             return state.gate
         }
         gate?.signal()
+        (eventLoops as? any SimulatedEventLoop)?.setPaused(false)
     }
 }
