@@ -118,6 +118,8 @@ let simulation = Target.target(name: "PeerCacheSimulation", dependencies: ["Peer
 let testSupport: [Target] = [
     simulation, .target(name: "WireSamples", dependencies: ["PeerCacheProtocol"]), .target(name: "CAllocationCounter"),
     .target(name: "CTestResolver"),
+    .target(
+        name: "PeerCacheTestRuntime", dependencies: ["PeerCacheTransport", nio("NIOCore"), product("HeapModule", of: "swift-collections")]),
 ]
 for target in testSupport { target.path = "Tests/Support/\(target.name)" }
 
@@ -133,7 +135,7 @@ let tests: [Target] = [
     .testTarget(
         name: "PeerCacheTests",
         dependencies: [
-            "PeerCacheTesting", "WireSamples", "CAllocationCounter", metricsTestKit,
+            "PeerCacheTesting", "PeerCacheTestRuntime", "WireSamples", "CAllocationCounter", metricsTestKit,
             product("InMemoryTracing", of: "swift-distributed-tracing", trait: "Tracing"),
         ]),
     .testTarget(name: "PeerCacheRedisTests", dependencies: ["PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")]),

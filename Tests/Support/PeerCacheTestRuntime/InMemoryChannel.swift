@@ -1,0 +1,157 @@
+import NIOCore
+import PeerCacheTransport
+
+/// A listener, or one end of a connection, on an ``InMemoryNetwork``.
+///
+/// A connection delivers bytes in order after a fixed delay. It has no send buffer and is always writable, so test backpressure on sockets.
+///
+/// `@unchecked Sendable` is safe: `pipeline` is set once in the initializer, and the other variables are only accessed on the event loops of one
+/// runtime, which share a thread.
+final class InMemoryChannel: Channel, @unchecked Sendable {
+    private enum Inbound {
+        case bytes(ByteBuffer)
+        case endOfStream
+        case connection(InMemoryChannel)
+    }
+
+    let allocator = ByteBufferAllocator()
+    let localAddress: SocketAddress?
+    let remoteAddress: SocketAddress?
+    private let loop: InMemoryEventLoop
+    private let closePromise: EventLoopPromise<Void>
+    /// Nil unless this channel is a listener.
+    private let childInitializer: SimulatedEventLoop.ChannelInitializer?
+    private var storedPipeline: ChannelPipeline!
+
+    /// The other end of the connection, until the output is closed.
+    private var remote: InMemoryChannel?
+    private var unflushed: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
+    /// What has arrived before the channel became active.
+    private var unread = CircularBuffer<Inbound>()
+    private var isClosed = false
+    private(set) var isActive = false
+
+    init(
+        on loop: InMemoryEventLoop, local: SocketAddress?, remote: SocketAddress? = nil,
+        childInitializer: SimulatedEventLoop.ChannelInitializer? = nil
+    ) {
+        self.loop = loop
+        self.childInitializer = childInitializer
+        (localAddress, remoteAddress) = (local, remote)
+        closePromise = loop.makePromise()
+        storedPipeline = ChannelPipeline(channel: self)
+        loop.addCleanUp(for: self) { self.close(promise: nil) }
+    }
+
+    var eventLoop: any EventLoop { loop }
+    var pipeline: ChannelPipeline { storedPipeline }
+    var closeFuture: EventLoopFuture<Void> { closePromise.futureResult }
+    var parent: (any Channel)? { nil }
+    var isWritable: Bool { true }
+    var _channelCore: any ChannelCore { self }
+
+    /// Setting `autoRead` makes a listener accept connections. Other options are ignored.
+    func setOption<Option: ChannelOption>(_ option: Option, value: Option.Value) -> EventLoopFuture<Void> {
+        loop.submit { if option is ChannelOptions.Types.AutoReadOption, value as? Bool == true { self.becomeActive() } }
+    }
+
+    func getOption<Option: ChannelOption>(_ option: Option) -> EventLoopFuture<Option.Value> {
+        loop.makeFailedFuture(ChannelError.operationUnsupported)
+    }
+
+    // MARK: Connecting
+
+    /// Queues a new connection at this listener and returns the client's end.
+    func makeConnection(from address: SocketAddress, on clientLoop: InMemoryEventLoop) -> InMemoryChannel {
+        let client = InMemoryChannel(on: clientLoop, local: address, remote: localAddress)
+        let server = InMemoryChannel(on: loop, local: localAddress, remote: address)
+        (client.remote, server.remote) = (server, client)
+        deliver(.connection(server))
+        return client
+    }
+
+    /// Sets up the pipeline and starts reading. Must be called on the event loop.
+    func activate(_ initializer: SimulatedEventLoop.ChannelInitializer) -> EventLoopFuture<Void> {
+        guard !isClosed else { return loop.makeFailedFuture(ChannelError.ioOnClosedChannel) }
+        return initializer(self).always { result in
+            if case .success = result { self.becomeActive() } else { self.close(promise: nil) }
+        }
+    }
+
+    private func becomeActive() {
+        guard !isActive, !isClosed else { return }
+        isActive = true
+        pipeline.fireChannelActive()
+        readAll()
+    }
+
+    // MARK: Receiving
+
+    private func deliver(_ inbound: Inbound) {
+        loop.runtime.schedule(at: loop.runtime.deadline(after: InMemoryNetwork.latencyNanoseconds)) {
+            self.loop.run {
+                self.unread.append(inbound)
+                self.readAll()
+            }
+        }
+    }
+
+    private func readAll() {
+        while isActive || isClosed, let inbound = unread.popFirst() {
+            switch inbound {
+            case .bytes(let bytes):
+                guard !isClosed else { continue }
+                pipeline.fireChannelRead(bytes)
+                if !isClosed { pipeline.fireChannelReadComplete() }
+            case .endOfStream: close(promise: nil)
+            case .connection(let child):
+                if let childInitializer, !isClosed { _ = child.activate(childInitializer) } else { child.close(promise: nil) }
+            }
+        }
+    }
+}
+
+extension InMemoryChannel: ChannelCore {
+    func write0(_ data: NIOAny, promise: EventLoopPromise<Void>?) {
+        if remote == nil { promise?.fail(ChannelError.outputClosed) } else { unflushed.append((unwrapData(data), promise)) }
+    }
+
+    func flush0() {
+        guard let remote, !unflushed.isEmpty else { return }
+        let writes = unflushed
+        unflushed = []
+        var bytes = ByteBuffer()
+        for write in writes { bytes.writeImmutableBuffer(write.bytes) }
+        remote.deliver(.bytes(bytes))
+        for write in writes { write.promise?.succeed() }
+    }
+
+    func close0(error: any Error, mode: CloseMode, promise: EventLoopPromise<Void>?) {
+        guard !isClosed else { return promise?.fail(ChannelError.alreadyClosed) ?? () }
+        let wasActive = isActive, writes = unflushed
+        if mode != .output { (isClosed, isActive) = (true, false) }
+        remote?.deliver(.endOfStream)
+        (remote, unflushed) = (nil, [])
+        for write in writes { write.promise?.fail(error) }
+        promise?.succeed()
+        if mode == .output { return }
+        loop.removeCleanUp(for: self)
+        if wasActive { pipeline.fireChannelInactive() }
+        // As in NIO, the handlers are removed later because one of them may be the caller.
+        loop.execute {
+            self.readAll()
+            self.removeHandlers(pipeline: self.pipeline)
+            self.closePromise.succeed()
+        }
+    }
+
+    func localAddress0() throws -> SocketAddress { try localAddress ?? { throw ChannelError.unknownLocalAddress }() }
+    func remoteAddress0() throws -> SocketAddress { try remoteAddress ?? { throw ChannelError.operationUnsupported }() }
+    func register0(promise: EventLoopPromise<Void>?) { promise?.succeed() }
+    func bind0(to address: SocketAddress, promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
+    func connect0(to address: SocketAddress, promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
+    func triggerUserOutboundEvent0(_ event: Any, promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
+    func read0() {}
+    func channelRead0(_ data: NIOAny) {}
+    func errorCaught0(error: any Error) {}
+}

@@ -1,0 +1,120 @@
+import Dispatch
+import NIOCore
+import PeerCacheCore
+import PeerCacheTransport
+
+/// An event loop that runs on the thread and the clock of a ``TestRuntime``. Each peer has its own, so that it can be paused alone.
+final class InMemoryEventLoop: SimulatedEventLoop {
+    private struct State {
+        var isRunningWork = false
+        var isPaused = false
+        /// The work that became ready during a pause.
+        var deferred: [TestRuntime.Work] = []
+        var isShutDown = false
+        /// Closes the open channels and cancels the pending timers at shutdown. The keys identify those channels and timers.
+        var cleanUps: [ObjectIdentifier: TestRuntime.Work] = [:]
+    }
+
+    let runtime: TestRuntime
+    private let state = Lock(State())
+
+    init(runtime: TestRuntime) { self.runtime = runtime }
+
+    // MARK: Running work
+
+    var inEventLoop: Bool { CurrentRuntime.simulated === runtime && state.withLock { $0.isRunningWork } }
+
+    var now: NIODeadline { .uptimeNanoseconds(UInt64(runtime.monotonicNanoseconds)) }
+
+    func execute(_ task: @escaping @Sendable () -> Void) { runtime.execute { self.run(task) } }
+
+    /// Runs `work` as this event loop, or defers it if the loop is paused. Must be called on the runtime's thread.
+    func run(_ work: @escaping TestRuntime.Work) {
+        let mayRun = state.withLock { state in
+            state.isRunningWork = !state.isPaused
+            if state.isPaused { state.deferred.append(work) }
+            return state.isRunningWork
+        }
+        guard mayRun else { return }
+        work()
+        state.withLock { $0.isRunningWork = false }
+    }
+
+    func setPaused(_ isPaused: Bool) {
+        runtime.execute {
+            let deferred = self.state.withLock { state in
+                defer { (state.isPaused, state.deferred) = (isPaused, []) }
+                return state.deferred
+            }
+            for work in deferred { self.run(work) }
+        }
+    }
+
+    // MARK: Timers
+
+    @discardableResult
+    func scheduleTask<T>(deadline: NIODeadline, _ task: @escaping @Sendable () throws -> T) -> Scheduled<T> {
+        scheduleTask(in: deadline - now, task)
+    }
+
+    @discardableResult
+    func scheduleTask<T>(in delay: TimeAmount, _ task: @escaping @Sendable () throws -> T) -> Scheduled<T> {
+        let promise = makePromise(of: T.self)
+        let timer = runtime.schedule(at: runtime.deadline(after: delay.nanoseconds)) {
+            self.run {
+                guard self.removeCleanUp(for: promise.futureResult) else { return }
+                promise.assumeIsolated().completeWith(Result(catching: task))
+            }
+        }
+        let scheduled = Scheduled(promise: promise) {
+            self.removeCleanUp(for: promise.futureResult)
+            self.runtime.cancel(timer)
+        }
+        addCleanUp(for: promise.futureResult) { scheduled.cancel() }
+        return scheduled
+    }
+
+    // MARK: Network
+
+    func listen(at address: PeerAddress, childInitializer: @escaping ChannelInitializer) throws -> any Channel {
+        try runtime.network.listen(at: address, on: self, childInitializer: childInitializer)
+    }
+
+    func connect(to address: PeerAddress, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel> {
+        flatSubmit { self.runtime.network.connect(to: address, on: self, initializer: initializer) }
+    }
+
+    // MARK: Shutdown
+
+    func addCleanUp(for resource: AnyObject, _ cleanUp: @escaping TestRuntime.Work) {
+        let isShutDown = state.withLock { state in
+            state.cleanUps[ObjectIdentifier(resource)] = cleanUp
+            return state.isShutDown
+        }
+        if isShutDown { execute(cleanUp) }
+    }
+
+    /// Returns false if the clean-up was removed before.
+    @discardableResult
+    func removeCleanUp(for resource: AnyObject) -> Bool {
+        state.withLock { $0.cleanUps.removeValue(forKey: ObjectIdentifier(resource)) } != nil
+    }
+
+    /// Closes all channels and cancels all timers. Unlike NIO's event loops, this one still runs work afterwards.
+    func shutDown() {
+        setPaused(false)
+        execute {
+            let cleanUps = self.state.withLock { state in
+                state.isShutDown = true
+                return Array(state.cleanUps.values)
+            }
+            for cleanUp in cleanUps { cleanUp() }
+        }
+    }
+
+    func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) {
+        shutDown()
+        // The callback ignores `queue`, because it would resume a task outside the runtime.
+        execute { callback(nil) }
+    }
+}

@@ -1,0 +1,49 @@
+import Foundation
+import NIOCore
+import PeerCacheCore
+import PeerCacheTransport
+
+/// The listeners of one ``TestRuntime``. The network behaves like a single host, so the port alone identifies a listener.
+final class InMemoryNetwork: Sendable {
+    private struct State {
+        var listeners: [Int: InMemoryChannel] = [:]
+        /// Below the system's ephemeral ports, because tests use some of those as addresses that refuse connections.
+        var lastEphemeralPort = 10_000
+    }
+
+    /// The one-way delay. It lets the clock advance while a test sends requests in a loop.
+    static let latencyNanoseconds: Int64 = 200_000
+
+    private let state = Lock(State())
+
+    func listen(
+        at address: PeerAddress, on loop: InMemoryEventLoop, childInitializer: @escaping SimulatedEventLoop.ChannelInitializer
+    ) throws -> any Channel {
+        let port = address.port == 0 ? ephemeralPort() : Int(address.port)
+        guard state.withLock({ $0.listeners[port] == nil }) else { throw IOError(errnoCode: EADDRINUSE, reason: "bind") }
+        let listener = InMemoryChannel(
+            on: loop, local: try SocketAddress(ipAddress: address.host, port: port), childInitializer: childInitializer)
+        state.withLock { $0.listeners[port] = listener }
+        listener.closeFuture.whenComplete { _ in self.state.withLock { $0.listeners[port] = nil } }
+        return listener
+    }
+
+    /// Must be called on `loop`. As with TCP, connecting succeeds even if the listener's event loop is paused.
+    func connect(
+        to address: PeerAddress, on loop: InMemoryEventLoop, initializer: @escaping SimulatedEventLoop.ChannelInitializer
+    ) -> EventLoopFuture<any Channel> {
+        loop.scheduleTask(in: .nanoseconds(Self.latencyNanoseconds)) {}.futureResult.flatMapThrowing {
+            guard let listener = self.state.withLock({ $0.listeners[Int(address.port)] }) else {
+                throw IOError(errnoCode: ECONNREFUSED, reason: "connect")
+            }
+            return listener.makeConnection(from: try SocketAddress(ipAddress: "127.0.0.1", port: self.ephemeralPort()), on: loop)
+        }.flatMap { (channel: InMemoryChannel) in channel.activate(initializer).map { channel } }
+    }
+
+    private func ephemeralPort() -> Int {
+        state.withLock { state in
+            state.lastEphemeralPort = state.lastEphemeralPort == 30_000 ? 10_000 : state.lastEphemeralPort + 1
+            return state.lastEphemeralPort
+        }
+    }
+}

@@ -1,0 +1,178 @@
+import Foundation
+import HeapModule
+import NIOCore
+import PeerCacheCore
+package import PeerCacheTransport
+
+/// Runs a test and all of its peers on one thread, with a virtual clock and an in-memory network.
+///
+/// The thread runs tasks and event-loop work in the order in which they became ready. When nothing is ready, the clock jumps to the next
+/// timer. A timeout therefore takes no real time, and a busy machine cannot make one expire early.
+///
+/// The runtime does not wait for other threads. Code that uses sockets, DNS, `Task.sleep` or Dispatch must be tested in real time.
+package final class TestRuntime: Sendable {
+    typealias Work = @Sendable () -> Void
+
+    /// Timers with the same deadline fire in the order in which they were scheduled, which keeps each connection in order.
+    struct Timer: Hashable, Comparable {
+        let deadline: Int64
+        let sequenceNumber: Int
+
+        static func < (lhs: Timer, rhs: Timer) -> Bool { (lhs.deadline, lhs.sequenceNumber) < (rhs.deadline, rhs.sequenceNumber) }
+    }
+
+    private struct State {
+        var now = TestRuntime.startNanoseconds
+        var ready = CircularBuffer<Work>()
+        /// Includes cancelled timers, which have no entry in `timerWork`.
+        var timers = Heap<Timer>()
+        var timerWork: [Timer: Work] = [:]
+        var timerCount = 0
+        /// The wake-ups of the tasks in `waitForProgress()`.
+        var progressWaiters: [Work] = []
+        var eventLoops: [InMemoryEventLoop] = []
+        var hasThread = false
+        var isFinished = false
+
+        @discardableResult
+        mutating func addTimer(at deadline: Int64, _ work: @escaping Work) -> Timer {
+            timerCount += 1
+            let timer = Timer(deadline: deadline, sequenceNumber: timerCount)
+            timers.insert(timer)
+            timerWork[timer] = work
+            return timer
+        }
+
+        mutating func nextDeadline() -> Int64? {
+            while let timer = timers.min, timerWork[timer] == nil { timers.removeMin() }
+            return timers.min?.deadline
+        }
+
+        /// Returns the next work to run and advances the clock, or returns nil if there is none.
+        mutating func next() -> Work? {
+            if isFinished { return ready.popFirst() }
+            if ready.isEmpty {
+                for wakeUp in progressWaiters {
+                    let nextEvent = min(nextDeadline() ?? .max, now + TestRuntime.idleWaitNanoseconds)
+                    addTimer(at: nextEvent + TestRuntime.settleNanoseconds, wakeUp)
+                }
+                progressWaiters = []
+                now = max(now, nextDeadline() ?? now)
+            }
+            while let timer = timers.min, timer.deadline <= now {
+                timers.removeMin()
+                if let work = timerWork.removeValue(forKey: timer) { ready.append(work) }
+            }
+            now += TestRuntime.jobNanoseconds
+            return ready.popFirst()
+        }
+    }
+
+    /// The monotonic clock starts at one day, because zero means "never" in some places.
+    private static let startNanoseconds: Int64 = 86_400_000_000_000
+    /// Each job takes a little time. Otherwise a task that yields in a loop would stop the clock.
+    private static let jobNanoseconds: Int64 = 2_000
+    /// `waitForProgress()` returns this long after the next event, so that a burst of messages costs only one wake-up.
+    private static let settleNanoseconds: Int64 = 2_000_000
+    /// `waitForProgress()` also returns after this time without events, because a condition may depend on the clock alone.
+    private static let idleWaitNanoseconds: Int64 = 100_000_000
+
+    let network = InMemoryNetwork()
+    private let state = Lock(State())
+    private let wallStartNanoseconds = Int64(ClusterClock.wallMilliseconds) * 1_000_000
+
+    /// Runs `body`, and every task that it starts, on a new runtime.
+    package static func run(_ body: @Sendable () async throws -> Void) async throws {
+        GlobalExecutorHook.install()
+        let runtime = TestRuntime()
+        var failure: (any Error)?
+        await withTaskExecutorPreference(runtime) {
+            do { try await body() } catch { failure = error }
+            await runtime.finish()
+        }
+        // The caller must not continue on the runtime's thread, where the clock has stopped.
+        await Task.yield()
+        if let failure { throw failure }
+    }
+
+    /// Lets cancelled tasks and closing connections end, then stops the clock.
+    private func finish() async {
+        for loop in state.withLock({ $0.eventLoops }) { loop.shutDown() }
+        try? await sleep(for: .milliseconds(1))
+        let abandoned = state.withLock { state in
+            defer { (state.isFinished, state.eventLoops, state.timerWork) = (true, [], [:]) }
+            return state.timerWork
+        }
+        // The closures are released outside the lock, because a deinitializer may call the runtime.
+        withExtendedLifetime(abandoned) {}
+    }
+
+    var isFinished: Bool { state.withLock { $0.isFinished } }
+
+    @discardableResult
+    func schedule(at deadline: Int64, _ work: @escaping Work) -> Timer { update { $0.addTimer(at: deadline, work) } }
+
+    func cancel(_ timer: Timer) { _ = state.withLock { $0.timerWork.removeValue(forKey: timer) } }
+
+    /// Changes the state and starts the thread if necessary. The thread exits whenever it has nothing to do, so there is at most one.
+    private func update<Result>(_ change: (inout State) -> Result) -> Result {
+        let (result, hadThread) = state.withLock { state in
+            defer { state.hasThread = true }
+            return (change(&state), state.hasThread)
+        }
+        if !hadThread {
+            let thread = Thread { CurrentRuntime.withSimulated(self) { while let work = self.takeWork() { work() } } }
+            thread.stackSize = 8 << 20
+            thread.start()
+        }
+        return result
+    }
+
+    private func takeWork() -> Work? {
+        state.withLock { state in
+            let work = state.next()
+            state.hasThread = work != nil
+            return work
+        }
+    }
+
+    /// Suspends until the closure that is passed to `register` is called, or until the task is cancelled.
+    private func suspend(_ register: (_ wakeUp: @escaping Work) -> Void) async throws {
+        let (wakeUps, continuation) = AsyncStream<Never>.makeStream()
+        register { continuation.finish() }
+        for await _ in wakeUps {}
+        try Task.checkCancellation()
+    }
+}
+
+extension TestRuntime: SimulatedRuntime {
+    package var monotonicNanoseconds: Int64 { state.withLock { $0.now } }
+
+    package var wallNanoseconds: Int64 { wallStartNanoseconds + monotonicNanoseconds - Self.startNanoseconds }
+
+    package func sleep(for duration: Duration) async throws {
+        var timer: Timer?
+        defer { timer.map(cancel) }
+        try await suspend { timer = schedule(at: deadline(after: duration.nanosecondsSaturating), $0) }
+    }
+
+    package func waitForProgress() async throws { try await suspend { wakeUp in update { $0.progressWaiters.append(wakeUp) } } }
+
+    package func execute(_ work: @escaping @Sendable () -> Void) { update { $0.ready.append(work) } }
+
+    package func makeEventLoop() -> any SimulatedEventLoop {
+        let loop = InMemoryEventLoop(runtime: self)
+        state.withLock { $0.eventLoops.append(loop) }
+        return loop
+    }
+
+    /// Limits the delay to a hundred years so that the clock cannot overflow.
+    func deadline(after nanoseconds: Int64) -> Int64 { monotonicNanoseconds + min(max(0, nanoseconds), 36_500 * Self.startNanoseconds) }
+}
+
+extension TestRuntime: TaskExecutor {
+    package func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    }
+}
