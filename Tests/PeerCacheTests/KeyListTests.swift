@@ -8,7 +8,7 @@ import WireSamples
 @testable import PeerCache
 
 /// What `getMany` makes of the keys that it is given.
-@Suite struct KeyListTests {
+@Suite(.simulated) struct KeyListTests {
     /// Hands out two forms of its bytes, one after the other, which no key type should.
     private struct TwoFaced: CacheKey {
         let number: Int

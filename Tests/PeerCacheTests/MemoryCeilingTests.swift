@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// What limits the memory of a container, from files as the kernel writes them.
-@Suite struct MemoryCeilingTests {
+@Suite(.realTime) struct MemoryCeilingTests {
     struct Case: Sendable, CustomTestStringConvertible {
         let testDescription: String
         let files: [String: String]

@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCacheAdmin
 
 /// The port as callers meet it.
-@Suite(.timeLimit(.minutes(2))) struct AdminServerTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct AdminServerTests {
     private static let token = "a token of the tests"
 
     private func expect(_ status: Int, _ answer: String, sourceLocation: SourceLocation = #_sourceLocation) {
@@ -17,7 +17,7 @@ import Testing
     }
 
     private func withAdmin(
-        of count: Int = 1, token: String? = nil, configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
+        of count: Int = 1, token: String? = nil, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
         _ body: ([CachePeer], Int) async throws -> Void
     ) async throws {
         try await withCluster(

@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// Batch reads count towards the most read keys.
-@Suite(.timeLimit(.minutes(1))) struct HotKeySamplingTests {
+@Suite(.simulated, .timeLimit(.minutes(1))) struct HotKeySamplingTests {
     /// The batch size divides the sampling interval, so sampling at fixed intervals would always pick the same key.
     @Test func nearHitsOfGetManySampleEveryKey() async throws {
         try await withCluster(of: 1) { peers in

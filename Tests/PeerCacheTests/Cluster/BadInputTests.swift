@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCache
 
 /// What users get wrong gets a clear error, and nothing is lost.
-@Suite(.timeLimit(.minutes(2))) struct BadInputTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct BadInputTests {
     @Test func keysHaveABound() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: String.self, value: String.self) }
@@ -75,7 +75,7 @@ import Testing
         }
     }
 
-    @Test func aNameThatDoesNotExistIsLogged() async throws {
+    @Test(.realTime) func aNameThatDoesNotExistIsLogged() async throws {
         let log = RecordedLog()
         let configuration = testConfiguration {
             $0.discovery = .dns("no.such.host.invalid", port: 7600)
@@ -89,7 +89,7 @@ import Testing
     }
 
     /// Its name servers may not know it yet, nor others: for 40 seconds. If each operation waited for that, this would take minutes.
-    @Test func operationsWaitOnceForOthersThatMayBeMissing() async throws {
+    @Test(.realTime) func operationsWaitOnceForOthersThatMayBeMissing() async throws {
         let configuration = testConfiguration {
             $0.discovery = .dns("no.such.host.invalid", port: 7600)
             $0.requestTimeout = .seconds(1)

@@ -6,7 +6,7 @@ import PeerCacheTransport
 @testable import PeerCache
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct ByteCacheTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ByteCacheTests {
     private func key(_ id: Int) -> [UInt8] { Array("key \(id)".utf8) }
 
     /// The owner may be healthy, and a transaction may have written the key.

@@ -12,7 +12,7 @@ import Testing
 /// Retries and placement changes spend a call's one deadline.
 ///
 /// The tests count requests instead of measuring time. A busy machine can only lower the count, and a renewed deadline raises it.
-@Suite(.timeLimit(.minutes(3))) struct CallDeadlineTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct CallDeadlineTests {
     enum Call: CaseIterable {
         case get, getIfPresent, set, update
 
@@ -36,7 +36,7 @@ import Testing
 
     /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
     private func withScriptedOwner(
-        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true), group: MultiThreadedEventLoopGroup = .singleton,
+        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true), group: any EventLoopGroup = testEventLoopGroup(),
         answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
         _ body: (CachePeer, Cache<Int, Int>, ScriptedPeer) async throws -> Void
     ) async throws {
@@ -62,7 +62,7 @@ import Testing
         _ status: ResponseStatus, to id: UInt64, on connection: PeerConnection, of peer: CachePeer, after delay: Duration
     ) {
         Task {
-            try await Task.sleep(for: delay)
+            try await ClusterClock.sleep(for: delay)
             var response = WireResponse(id: id, status: status)
             response.placement = peer.core.table.routing.digest
             connection.respond(response)
@@ -74,7 +74,7 @@ import Testing
             guard request.kind == call.request else { return false }
             let id = request.id
             Task {
-                try await Task.sleep(for: .milliseconds(400))
+                try await ClusterClock.sleep(for: .milliseconds(400))
                 if placementChanges { Self.changePlacement(at: peer) }
                 var refusal = WireResponse(id: id, status: .notOwner)
                 refusal.placement = peer.core.table.routing.digest
@@ -116,7 +116,7 @@ import Testing
                     }
                 }
                 try await eventually("the call waits") { if case .searching(_, _?) = life.now { true } else { false } }
-                try await Task.sleep(for: .milliseconds(400))
+                try await ClusterClock.sleep(for: .milliseconds(400))
                 life.found(true)
                 try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
                 #expect(try #require(firstTimeout.withLock { $0 }) <= 600)
@@ -130,7 +130,7 @@ import Testing
             guard request.kind == batch || request.kind == single else { return false }
             let id = request.id, kind = request.kind, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
             Task {
-                try await Task.sleep(for: delay)
+                try await ClusterClock.sleep(for: delay)
                 // An owner refuses the keys of a `setMany` one by one.
                 var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
                 refusal.placement = peer.core.table.routing.digest
@@ -179,7 +179,7 @@ import Testing
             timeouts.withLock { $0.append(request.deadlineMilliseconds) }
             let id = request.id
             Task {
-                try await Task.sleep(for: .milliseconds(700))
+                try await ClusterClock.sleep(for: .milliseconds(700))
                 Self.respond(to: id, on: connection, with: ByteBuffer(repeating: 0, count: 2))
             }
             return true
@@ -223,7 +223,7 @@ import Testing
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
         let locked = try await LockedKeys([cache.core.key(1.keyBytes)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline)
-        try await Task.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
+        try await ClusterClock.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
         return try #require(locked)
     }
 
@@ -249,7 +249,7 @@ import Testing
     }
 
     /// Otherwise each key of a large transaction would wait for its own attempts.
-    @Test func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
+    @Test(.realTime) func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
         defer { group.shutdownGracefully { _ in } }
         try await withScriptedOwner(group: group) { request, connection, _ in

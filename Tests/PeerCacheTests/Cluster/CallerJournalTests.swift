@@ -4,7 +4,7 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct CallerJournalClusterTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct CallerJournalClusterTests {
     private func caches(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) async throws -> [Cache<Int, String>] {
         let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) }
         try await eventually("all peers are ready") { peers.allSatisfy(\.readiness.isReady) }

@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCache
 
 /// A cluster that is older than a minute, and a peer whose clock is wrong.
-@Suite(.timeLimit(.minutes(2))) struct ClusterClockTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterClockTests {
     /// It writes and clears before it finds the others: none of that may stand against what is written afterwards.
     @Test(arguments: [3600, -3600]) func aPeerThatBeganWithAWrongClockWorks(seconds: Int64) async throws {
         let wrong = ClusterClock(wall: { UInt64(Int64(ClusterClock.wallMilliseconds) + seconds * 1000) })

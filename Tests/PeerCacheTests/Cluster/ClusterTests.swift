@@ -1,5 +1,6 @@
 import PeerCacheCore
 import PeerCache
+import PeerCacheTransport
 import Testing
 
 /// A database that counts its queries.
@@ -21,7 +22,7 @@ final class Rows: Sendable {
     }
 }
 
-@Suite(.timeLimit(.minutes(2))) struct ClusterTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterTests {
     private func caches(_ peers: [CachePeer], _ rows: Rows, _ options: CacheOptions = .init()) -> [Cache<Int, String>] {
         peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) { rows.query($0) } }
     }
@@ -45,7 +46,7 @@ final class Rows: Sendable {
             let caches = peers.map { peer in
                 peer.cache("slow", key: String.self, value: String.self) { key in
                     loads.withLock { $0 += 1 }
-                    try await Task.sleep(for: .milliseconds(100))
+                    try await ClusterClock.sleep(for: .milliseconds(100))
                     return "value of \(key)"
                 }
             }

@@ -5,7 +5,7 @@ import PeerCacheTransport
 import Testing
 
 /// Copies of an owner that they have no connection to, while it may live and take writes of others.
-@Suite(.timeLimit(.minutes(2))) struct CutLinkTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct CutLinkTests {
     private let ghost = PeerID(high: 1, low: 1)
 
     /// Two peers with copies of a key, and which believe that a third one, which nobody is connected to, owns it.

@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCache
 
 /// An owner that has just been cut off still holds its lease, and acknowledges writes that no replica receives.
-@Suite(.timeLimit(.minutes(3))) struct CutOffOwnerTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct CutOffOwnerTests {
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }
@@ -49,7 +49,7 @@ import Testing
             try await eventually("the renewal is late") { !owner.core.lease.allowsWrites }
             let generation = owner.core.lease.generation
             async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
-            try await Task.sleep(for: .milliseconds(100))
+            try await ClusterClock.sleep(for: .milliseconds(100))
             #expect(Self.rows(owner).core.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
             try await withThrowingTaskGroup { group in
                 for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }

@@ -2,7 +2,7 @@ import PeerCache
 import PeerCacheCore
 import Testing
 
-@Suite struct DevelopmentTests {
+@Suite(.realTime) struct DevelopmentTests {
     /// With nothing set but a name of their own, so that nobody's shop on this machine takes part.
     @Test func instancesOnOneMachineFindEachOther() async throws {
         let cluster = "development test \(UInt64.random(in: .min ... .max))"

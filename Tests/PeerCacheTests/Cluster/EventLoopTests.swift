@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCache
 
 /// The machines of the replicator take long in a large cluster; an event loop that waited for them would answer no pings meanwhile.
-@Suite struct EventLoopTests {
+@Suite(.realTime) struct EventLoopTests {
     @Test(arguments: [RequestKind.claim, .seal, .compare, .read])
     func noConnectionWaitsForTheMachines(because kind: RequestKind) async throws {
         try await withCluster(of: 1) { peers in

@@ -1,10 +1,11 @@
 @testable import PeerCache
 import NIOCore
 import PeerCacheCore
+import PeerCacheTransport
 import Testing
 
 /// What an application sees fail is counted, and says of which key.
-@Suite(.timeLimit(.minutes(2))) struct FailureCountTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct FailureCountTests {
     private struct Broken: Error {}
     private typealias Kind = PeerCacheError.Code.Kind
 
@@ -49,7 +50,7 @@ import Testing
     @Test func aCallerThatWasCancelledHasNotFailed() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("slow", key: Int.self, value: String.self) { _ -> String? in
-                try await Task.sleep(for: .seconds(60))
+                try await ClusterClock.sleep(for: .seconds(60))
                 return nil
             }
             let call = Task { try await cache.get(1) }

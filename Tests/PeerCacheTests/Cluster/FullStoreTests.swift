@@ -1,11 +1,12 @@
 import PeerCacheStore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// Sessions survive the loss of their owner although another cache keeps every store full.
-@Suite(.timeLimit(.minutes(3))) struct FullStoreTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct FullStoreTests {
     private static let page = [UInt8](repeating: 1, count: 8_000), sessionIDs = Array(0..<200)
 
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
@@ -49,7 +50,7 @@ import Testing
             try await Self.uploads(peer).setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, Self.page) }))
             _ = try await Self.sessions(peer).getMany(Self.sessionIDs)
             // Each owner reports its reads ten times a second.
-            try await Task.sleep(for: .milliseconds(100))
+            try await ClusterClock.sleep(for: .milliseconds(100))
         }
     }
 }

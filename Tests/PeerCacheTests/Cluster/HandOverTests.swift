@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCacheProtocol
 
 /// Peers that come and go take the entries along.
-struct HandOverTests {
+@Suite(.simulated) struct HandOverTests {
     private static let keys = 3_000
 
     /// Counts loader calls of all peers.

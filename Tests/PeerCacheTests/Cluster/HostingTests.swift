@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCache
 
 /// Caches that only some peers have registered: the others keep and serve their values all the same.
-@Suite(.timeLimit(.minutes(2)), .serialized) struct HostingTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct HostingTests {
     private final class Rows: Sendable {
         private let count = Lock(0)
         var loads: Int { count.withLock { $0 } }

@@ -1,12 +1,13 @@
 import PeerCacheCore
 import PeerCacheStore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// A join loses no session, increment or invalidation, even if values expire, an owner stalls or discovery is late.
-@Suite(.timeLimit(.minutes(3))) struct JoinFaultTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct JoinFaultTests {
     private static let sessionKeys = Array(0..<200)
 
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
@@ -44,7 +45,7 @@ import Testing
         try await eventually("the values have expired") {
             // A replica that receives its copy late starts the time to live again, so one step may not be enough.
             cluster.clock.advance(by: .seconds(61))
-            try await Task.sleep(for: .milliseconds(100))
+            try await ClusterClock.sleep(for: .milliseconds(100))
             return cluster.peers.allSatisfy { $0.snapshot().caches["expiring"]?.entries == 0 }
         }
     }
@@ -138,7 +139,7 @@ import Testing
             // Both peers consider themselves the owner now. Only the stalled peer's event loop is paused, so its calls still run.
             var outcomes = await Self.increment(keys, at: other)
             async let stale = Self.increment(keys, at: owner)
-            try await Task.sleep(for: .milliseconds(100))
+            try await ClusterClock.sleep(for: .milliseconds(100))
             try await cluster.resume(owner)
             outcomes += await stale
             _ = try await joined

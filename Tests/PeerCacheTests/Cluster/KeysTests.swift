@@ -6,7 +6,7 @@ import Testing
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(2))) struct KeysTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct KeysTests {
     /// All pages.
     private func all<Key>(_ cache: Cache<Key, String>) async throws -> [Key] {
         var keys: [Key] = [], cursor: Int? = 0
@@ -90,7 +90,7 @@ import Testing
                     let keys = Set(try await all(caches[lists % 2]))
                     #expect(keys.count == 5_000, "list \(lists)")
                     lists += 1
-                    try await Task.sleep(for: .milliseconds(50))
+                    try await ClusterClock.sleep(for: .milliseconds(50))
                 }
                 return lists
             }

@@ -3,7 +3,7 @@ import PeerCacheTransport
 import Testing
 
 /// More bytes in large values at once than may be on their way to one peer, 2 MiB here: they wait for their turn.
-@Suite(.serialized, .timeLimit(.minutes(3))) struct LargeValueTests {
+@Suite(.realTime, .serialized, .timeLimit(.minutes(3))) struct LargeValueTests {
     private static let bytes = 300_000
 
     private static func configure(_ configuration: inout CachePeerConfiguration) {

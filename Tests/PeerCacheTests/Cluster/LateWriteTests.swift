@@ -6,7 +6,7 @@ import PeerCacheTransport
 import Testing
 
 /// Writes whose turn comes after their callers have given up, as at a peer that stood still meanwhile.
-@Suite(.timeLimit(.minutes(2))) struct LateWriteTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct LateWriteTests {
     /// Asks for a write that began that many milliseconds ago, or will so.
     private func write(
         _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, begun milliseconds: Int64, deadline: UInt32

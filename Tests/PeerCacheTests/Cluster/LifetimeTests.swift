@@ -1,10 +1,11 @@
 import PeerCacheCore
 import Logging
 import PeerCache
+import PeerCacheTransport
 import ServiceLifecycle
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct LifetimeTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct LifetimeTests {
     @Test func aServiceGroupShutsThePeerDownGracefully() async throws {
         try await withCluster(of: 2) { peers in
             let seed = try #require(peers[0].address)
@@ -130,5 +131,5 @@ final class Gate: Sendable {
 
     func close() { isOpen.withLock { $0 = false } }
     func open() { isOpen.withLock { $0 = true } }
-    func wait() async { while !isOpen.withLock({ $0 }), !Task.isCancelled { try? await Task.sleep(for: .milliseconds(2)) } }
+    func wait() async { while !isOpen.withLock({ $0 }), !Task.isCancelled { try? await ClusterClock.sleep(for: .milliseconds(2)) } }
 }

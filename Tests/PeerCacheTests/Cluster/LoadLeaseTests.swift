@@ -1,9 +1,10 @@
 @testable import PeerCache
 import PeerCacheCore
+import PeerCacheTransport
 import Testing
 
 /// What a loader brings is stored under the lease it began with, or not at all (`Protocol.md, "Loads"`).
-@Suite(.timeLimit(.minutes(2))) struct LoadLeaseTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct LoadLeaseTests {
     /// Calls of the loader in their order; each is held back until it is given its value.
     private final class ManualLoader: Sendable {
         private let state = Lock<(calls: [Int], values: [Int: String])>(([], [:]))
@@ -19,7 +20,7 @@ import Testing
             }
             while true {
                 if let value = state.withLock({ $0.values[call] }) { return value }
-                try await Task.sleep(for: .milliseconds(2))
+                try await ClusterClock.sleep(for: .milliseconds(2))
             }
         }
     }
@@ -35,7 +36,7 @@ import Testing
                 return "new \(id)"
             }
             loads.withLock { $0.old += 1 }
-            while !mayReturn.withLock({ $0 }) { try await Task.sleep(for: .milliseconds(2)) }
+            while !mayReturn.withLock({ $0 }) { try await ClusterClock.sleep(for: .milliseconds(2)) }
             return "old \(id)"
         }
         try await withCluster(of: 1) { peers in

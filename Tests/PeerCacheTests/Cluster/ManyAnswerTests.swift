@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCache
 
 /// What a caller makes of answers to `getMany` that no owner should give.
-@Suite(.timeLimit(.minutes(2))) struct ManyAnswerTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ManyAnswerTests {
     /// Asks for four keys of an owner that answers `getMany` with `block`, and each key alone with 9.
     /// - Parameter status: of the answer to `getMany`.
     /// - Returns: the values, sorted, and how many keys were asked for alone.

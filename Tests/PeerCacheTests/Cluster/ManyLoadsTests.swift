@@ -4,7 +4,7 @@ import PeerCacheTransport
 import Testing
 
 /// `getMany` of keys that nobody holds.
-@Suite(.timeLimit(.minutes(2))) struct ManyLoadsTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ManyLoadsTests {
     /// Counts how many run at a time.
     private final class Gauge: Sendable {
         private let state = Lock((running: 0, most: 0, all: 0))
@@ -38,7 +38,7 @@ import Testing
     /// Each process has a pool of connections to its database: a load that waits for one longer than `loadTimeout` fails.
     @Test func everyOwnerLoadsAStatedNumberAtATime() async throws {
         try await withCluster(of: 3) { peers in
-            let (caches, gauges) = caches(peers) { _ in try await Task.sleep(for: .milliseconds(1)) }
+            let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<9000)
             #expect(found.count == 9000 && found.allSatisfy { $0.key == $0.value })
             #expect(gauges.allSatisfy { 1...64 ~= $0.most }, "\(gauges.map(\.most)) at a time")
@@ -49,7 +49,7 @@ import Testing
     /// With 8,192 by default, 60,000 keys were too many.
     @Test func aCallGoesOnWithAsManyLoadsAsThereIsRoomFor() async throws {
         try await withCluster(of: 2, configure: { $0.limits.loadsMax = 5 }) { peers in
-            let (caches, gauges) = caches(peers) { _ in try await Task.sleep(for: .milliseconds(1)) }
+            let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<500)
             #expect(found.count == 500)
             #expect(gauges.allSatisfy { $0.most <= 5 && $0.all > 0 })
@@ -61,7 +61,7 @@ import Testing
     @Test func loadsMayTakeLongerThanOneRequest() async throws {
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(3) }) { peers in
             let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3))  // the caller waits for 4 s
-            let (caches, gauges) = caches(peers, options) { _ in try await Task.sleep(for: .milliseconds(700)) }
+            let (caches, gauges) = caches(peers, options) { _ in try await ClusterClock.sleep(for: .milliseconds(700)) }
             let found = try await caches[0].getMany(0..<800)
             #expect(found.count == 800)
             #expect(gauges.reduce(0) { $0 + $1.all } == 800, "each was loaded once")
@@ -71,7 +71,7 @@ import Testing
     /// What was not begun is not loaded, either.
     @Test func aCallerThatGivesUpLeavesNoLoadsBehind() async throws {
         try await withCluster(of: 2) { peers in
-            let (caches, gauges) = caches(peers) { _ in try await Task.sleep(for: .seconds(1)) }
+            let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .seconds(1)) }
             let call = Task { try await caches[0].getMany(0..<3000) }
             try await eventually("both load") { gauges.allSatisfy { $0.all >= 64 } }
             call.cancel()

@@ -8,7 +8,7 @@ import Testing
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(2))) struct MinorityWriteTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct MinorityWriteTests {
     /// The scripted owner has the lower id, so it is the majority of a cluster of two.
     @Test(arguments: [false, true]) func writeIsNotSentToAnUnresponsiveOwner(isBatch: Bool) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)

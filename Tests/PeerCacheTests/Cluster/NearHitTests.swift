@@ -2,7 +2,7 @@ import CAllocationCounter
 import PeerCache
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct NearHitTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct NearHitTests {
     static let isCounting = peercache_test_allocations() >= 0
 
     /// The bar: a near hit takes no allocation. A variant that copies the key shows that the count would notice one.

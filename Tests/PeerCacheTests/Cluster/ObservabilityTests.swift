@@ -9,7 +9,7 @@ import Testing
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(2))) struct ObservabilityTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ObservabilityTests {
     @Test func everyReadIsCountedOnceWhereItWasServed() async throws {
         let metrics = TestMetrics()
         try await withCluster(of: 2, configure: { $0.metricsFactory = metrics }) { peers in

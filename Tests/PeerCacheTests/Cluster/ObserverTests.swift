@@ -7,7 +7,7 @@ import WireSamples
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(2)), .serialized) struct ObserverTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ObserverTests {
     private static let options = CacheOptions(nearFor: .zero)
 
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
@@ -124,7 +124,7 @@ import WireSamples
     }
 
     /// What only peers may say ends the connection of an observer; what it may ask is answered.
-    @Test func observersThatSayMoreAreCutOff() async throws {
+    @Test(.realTime) func observersThatSayMoreAreCutOff() async throws {
         try await withCluster(of: 2, configure: { $0.security = .insecure }) { peers in
             _ = cache(peers[0])
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
@@ -146,7 +146,7 @@ import WireSamples
     }
 
     /// Whoever calls itself like a member is not taken for it.
-    @Test func anObserverGetsNoCallsOfTheMemberWhoseIDItHas() async throws {
+    @Test(.realTime) func anObserverGetsNoCallsOfTheMemberWhoseIDItHas() async throws {
         try await withCluster(of: 2, configure: { $0.security = .insecure }) { peers in
             let caches = peers.map(cache)
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
@@ -161,7 +161,7 @@ import WireSamples
         }
     }
 
-    @Test func moreObserversThanTheLimitAreRefused() async throws {
+    @Test(.realTime) func moreObserversThanTheLimitAreRefused() async throws {
         try await withCluster(of: 1, configure: { ($0.limits.observersMax, $0.security) = (1, .insecure) }) { peers in
             let seeds = peers.compactMap(\.address)
             let first = try CachePeer(configuration: testConfiguration(seeds: seeds) { ($0.role, $0.security) = (.observer, .insecure) })

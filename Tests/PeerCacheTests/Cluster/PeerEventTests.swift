@@ -6,7 +6,7 @@ private final class Heard: Sendable {
     let events = Lock<[PeerEvent]>([])
 }
 
-@Suite(.timeLimit(.minutes(1))) struct PeerEventTests {
+@Suite(.simulated, .timeLimit(.minutes(1))) struct PeerEventTests {
     @Test func everySubscriberHearsWhoComesAndGoes() async throws {
         let heard = [Heard(), Heard()]
         var id = ""

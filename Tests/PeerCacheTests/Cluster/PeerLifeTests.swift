@@ -4,7 +4,7 @@ import Testing
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(2))) struct PeerLifeTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct PeerLifeTests {
     /// Web frameworks hide the error, and each request took two seconds.
     @Test func aPeerThatIsUsedAndNotRunIsLoggedOnce() async throws {
         let log = RecordedLog()

@@ -11,7 +11,7 @@ import Testing
 /// A read ends at the deadline of the call, unless its owner is responsive and may be loading the value.
 ///
 /// A busy machine can change the outcome of one read, so each test may need several attempts.
-@Suite(.timeLimit(.minutes(2))) struct ReadDeadlineTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct ReadDeadlineTests {
     /// Reads a key with a `requestTimeout` of one second, from an owner that has its own event loop.
     ///
     /// - Parameter respond: Runs on that event loop, and must eventually report a miss.

@@ -6,7 +6,7 @@ import PeerCacheTransport
 import Testing
 
 /// Loads that wait on behalf of another peer, which may give up, use an id twice, or go.
-@Suite(.timeLimit(.minutes(2))) struct RemoteCallerTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct RemoteCallerTests {
     /// A loader that holds keys back until they are released or nobody wants them any more.
     private final class HeldLoader: Sendable {
         private let state = Lock<(running: Set<String>, released: Set<String>, calls: Int)>(([], [], 0))
@@ -17,7 +17,7 @@ import Testing
         func load(_ key: String) async throws -> String? {
             state.withLock { _ = $0.running.insert(key) }
             defer { state.withLock { _ = $0.running.remove(key) } }
-            while !state.withLock({ $0.released.contains(key) }) { try await Task.sleep(for: .milliseconds(2)) }
+            while !state.withLock({ $0.released.contains(key) }) { try await ClusterClock.sleep(for: .milliseconds(2)) }
             return "row \(key)"
         }
     }

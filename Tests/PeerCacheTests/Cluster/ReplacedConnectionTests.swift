@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheTransport
 
-@Suite(.timeLimit(.minutes(2))) struct ReplacedConnectionTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ReplacedConnectionTests {
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }

@@ -10,7 +10,7 @@ import Testing
 @testable import PeerCache
 
 /// Acknowledged writes survive joins, pauses, partitions and crashes.
-@Suite(.timeLimit(.minutes(3))) struct ReplicationFaultTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct ReplicationFaultTests {
     /// A cache with the options of a session store. The values are counters.
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
         let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
@@ -147,19 +147,21 @@ import Testing
         final class SlowDiscovery: PeerDiscovery {
             let answer = Lock<[String]?>(nil)
             func peers() async throws -> [String] {
-                while answer.withLock({ $0 == nil }) { try await Task.sleep(for: .milliseconds(10)) }
+                while answer.withLock({ $0 == nil }) { try await ClusterClock.sleep(for: .milliseconds(10)) }
                 return answer.withLock { $0 ?? [] }
             }
         }
-        let discovery = SlowDiscovery(), started = ContinuousClock.now
+        let discovery = SlowDiscovery(), started = ClusterClock.monotonicNanoseconds
         try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { first in
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
                 try await eventually("the second peer serves") { second.core.life.speaksAsOwner }
                 try await eventually("both are placed") { first.core.table.routing.placement.members.count == 2 }
-                try await Task.sleep(for: .milliseconds(200))
+                try await ClusterClock.sleep(for: .milliseconds(200))
                 // On a busy machine the search may have reached its time limit.
-                #expect(!first.core.life.speaksAsOwner || started.duration(to: .now) >= GossipConfiguration().searchMax)
+                #expect(
+                    !first.core.life.speaksAsOwner
+                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchMax)
                 discovery.answer.withLock { $0 = seeds }
                 try await eventually("the first peer serves") { first.core.life.speaksAsOwner }
             }

@@ -8,7 +8,7 @@ import Testing
 import WireSamples
 
 /// Defects that reviews found, each with the input that showed it.
-@Suite(.timeLimit(.minutes(2))) struct ReviewFindingsTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ReviewFindingsTests {
     /// All answers came back "deferred", and the 64 single answers overflowed the owner's queue, which closed the connection.
     @Test func manyLargeValuesAtOnceDoNotCloseTheConnection() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(256) }) { peers in
@@ -85,7 +85,7 @@ import WireSamples
         var delay = Duration.milliseconds(500)
 
         func peers() async throws -> [String] {
-            try await Task.sleep(for: delay)
+            try await ClusterClock.sleep(for: delay)
             return [address]
         }
     }

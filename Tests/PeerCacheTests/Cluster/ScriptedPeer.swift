@@ -1,5 +1,4 @@
 import NIOCore
-import NIOPosix
 import PeerCache
 import PeerCacheCore
 import PeerCacheMembership
@@ -20,7 +19,7 @@ final class ScriptedPeer: Sendable {
     private let directory = ConnectionDirectory()
 
     private init(
-        id: PeerID, seed: PeerAddress, weight: UInt16, group: MultiThreadedEventLoopGroup, script: @escaping Script,
+        id: PeerID, seed: PeerAddress, weight: UInt16, group: any EventLoopGroup, script: @escaping Script,
         answer: @escaping Answer
     ) throws {
         self.id = id
@@ -40,7 +39,7 @@ final class ScriptedPeer: Sendable {
     /// Joins a peer's cluster while `body` runs. With a weight it owns keys.
     /// Its id comes before those of all others, so its connection is the one that stays when the peer dials back.
     static func join(
-        _ peer: CachePeer, weight: UInt16, group: MultiThreadedEventLoopGroup = .singleton, script: @escaping Script = { _ in nil },
+        _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
         answer: @escaping Answer = { _, _ in false },
         _ body: (ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {

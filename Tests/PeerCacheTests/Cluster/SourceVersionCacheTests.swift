@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// Caches whose values carry a version of their data source.
-@Suite(.serialized) struct SourceVersionCacheTests {
+@Suite(.simulated) struct SourceVersionCacheTests {
     private struct Row: Codable, Hashable, Sendable {
         var version: UInt64
         var text: String

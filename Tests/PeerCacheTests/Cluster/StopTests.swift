@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCache
 
 /// The end of a peer ends what waits for it.
-@Suite(.timeLimit(.minutes(1))) struct StopTests {
+@Suite(.simulated, .timeLimit(.minutes(1))) struct StopTests {
     /// After the stop nobody watches deadlines any more, so waiters of a loader that is deaf to cancellation must be told at the stop.
     @Test func waitersOfADeafLoaderAreTold() async throws {
         let stuck = Lock<CheckedContinuation<Void, Never>?>(nil)

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCache
 
 /// Caches whose reads meet every completed write.
-@Suite(.serialized) struct StrictCacheTests {
+@Suite(.simulated) struct StrictCacheTests {
     private final class Source: Sendable {
         let rows = Lock<[Int: String]>([:])
         let loads = Lock(0)

@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCache
 
 /// Removing by tag: what has the tag is gone on all peers, and nothing else.
-@Suite(.timeLimit(.minutes(2)), .serialized) struct TagTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TagTests {
     private func options(_ kind: LoadingFixture.Kind) -> CacheOptions {
         kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(nearFor: .seconds(60))
     }
@@ -105,7 +105,7 @@ import Testing
             }
             while true {
                 if let value = state.withLock({ $0.value }) { return Loaded("\(value) from load \(number)", tags: ["t", value]) }
-                try await Task.sleep(for: .milliseconds(2))
+                try await ClusterClock.sleep(for: .milliseconds(2))
             }
         }
     }

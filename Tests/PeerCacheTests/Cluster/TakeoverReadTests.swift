@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCache
 
 /// A new owner answers reads with the previous owner's values while it is still fetching their slots.
-@Suite(.timeLimit(.minutes(3))) struct TakeoverReadTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct TakeoverReadTests {
     private static let value = String(repeating: "x", count: 2_000)
 
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {

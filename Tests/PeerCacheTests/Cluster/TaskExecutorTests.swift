@@ -4,7 +4,7 @@ import PeerCache
 import PeerCacheTesting
 import Testing
 
-@Suite struct TaskExecutorTests {
+@Suite(.realTime) struct TaskExecutorTests {
     /// Also behind a call that waits; a loader, which may block, does not.
     @Test func tasksRunOnTheEventLoopsOfThePeer() async throws {
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)

@@ -1,5 +1,9 @@
 import Logging
+import NIOCore
+import NIOPosix
 import PeerCache
+import PeerCacheTesting
+import PeerCacheTransport
 import ServiceLifecycle
 import Testing
 
@@ -8,38 +12,32 @@ struct NotInTime: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Polls until the condition holds, for at most `seconds`. The condition is the assertion; the time is only a bound.
+/// Waits until the condition holds, for at most `seconds`. The condition is the assertion; the time is only a bound.
+///
+/// In a simulated test, the time is virtual and the condition is evaluated after the peers have made progress. In real time it is polled.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
-    let deadline = ContinuousClock.now + .seconds(seconds)
-    while ContinuousClock.now < deadline {
+    let deadline = ClusterClock.monotonicNanoseconds + Int64(seconds) * 1_000_000_000
+    while ClusterClock.monotonicNanoseconds < deadline {
         if try await condition() { return }
-        try await Task.sleep(for: .milliseconds(5))
+        if let runtime = CurrentRuntime.simulated {
+            try await runtime.waitForProgress()
+        } else {
+            try await Task.sleep(for: .milliseconds(5))
+        }
     }
     throw NotInTime(description: "\(what): not within \(seconds) s")
 }
 
-/// Several peers in this process, on loopback ports that the kernel chose, joined to one cluster. All end before `body`'s caller goes on.
+/// Calls `withTestCluster` with the settings of `testConfiguration()`, so that the test can add peers that it runs itself.
 func withCluster<Result: Sendable>(
-    of count: Int, configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
+    of count: Int, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
     _ body: ([CachePeer]) async throws -> Result
 ) async throws -> Result {
-    try await withThrowingTaskGroup(of: Void.self) { group in
-        var peers: [CachePeer] = []
-        defer { group.cancelAll() }
-        for _ in 0..<count {
-            let peer = try CachePeer(configuration: testConfiguration(seeds: peers.first?.address.map { [$0] } ?? [], configure))
-            group.addTask { try await peer.run() }
-            try await eventually("peer listens") { peer.address != nil }
-            peers.append(peer)
-        }
-        let started = peers
-        try await eventually("all peers agree on \(count) members") {
-            started.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
-                && Set(started.map { $0.snapshot().placementDigest }).count == 1
-        }
-        return try await body(peers)
-    }
+    try await withTestCluster(count, configure: { $0 = testConfiguration(configure) }) { try await body($0.peers) }
 }
+
+/// Returns an in-memory event loop in a simulated test, and NIO's shared event loops otherwise.
+func testEventLoopGroup() -> any EventLoopGroup { CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup.singleton }
 
 /// Runs a peer until `body` ends, then shuts it down gracefully and waits for that.
 func gracefully(_ peer: CachePeer, _ body: () async throws -> Void) async throws {
@@ -62,6 +60,7 @@ func testConfiguration(
     configuration.bind = .init(host: "127.0.0.1", port: 0)
     configuration.discovery = seeds.isEmpty ? .none : .peers(seeds)
     configuration.security = .sharedSecret("a secret of the tests, long enough")
+    configuration.eventLoopGroup = testEventLoopGroup()
     configuration.memory = .megabytes(16)
     configuration.leaveGrace = .milliseconds(20)
     configuration.logger.logLevel = .error

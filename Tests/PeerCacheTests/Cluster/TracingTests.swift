@@ -6,7 +6,7 @@ import Tracing
 @testable import PeerCache
 
 /// The tracer is the process's: it is installed once, and spans are told apart by the name of the cache.
-@Suite(.timeLimit(.minutes(1)), .serialized) struct TracingTests {
+@Suite(.simulated, .timeLimit(.minutes(1)), .serialized) struct TracingTests {
     private static let tracer = {
         let tracer = InMemoryTracer()
         InstrumentationSystem.bootstrap(tracer)

@@ -1,11 +1,12 @@
 import MetricsTestKit
 import PeerCacheCore
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// A virtual machine was cloned while it ran: two processes with one id.
-@Suite(.timeLimit(.minutes(2)), .serialized) struct TwinTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TwinTests {
     static let id = PeerID(high: 7, low: 8)
 
     private struct Twins {
@@ -44,7 +45,7 @@ import Testing
                 var number = 0
                 while !Task.isCancelled {
                     number += 1
-                    try? await Task.sleep(for: .milliseconds(5))
+                    try? await ClusterClock.sleep(for: .milliseconds(5))
                     do {
                         try await caches[2].set(number, "old \(number)")
                         let value = try await caches[2].get(number)

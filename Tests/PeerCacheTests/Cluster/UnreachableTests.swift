@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCache
 
 /// Reads of values that only silent peers have.
-@Suite(.timeLimit(.minutes(3))) struct UnreachableTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct UnreachableTests {
     private func outcome(_ read: () async throws -> String?) async -> String {
         do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
     }

@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCache
 
 /// Changes at a key's owner: no other write comes between, and none counts twice.
-@Suite(.timeLimit(.minutes(2))) struct UpdateTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct UpdateTests {
     private func counters(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) -> [Cache<Int, Int>] {
         peers.map { $0.cache("counters", key: Int.self, value: Int.self, options: options) }
     }

@@ -7,7 +7,7 @@ import PeerCacheProtocol
 import Testing
 
 /// Errors of writes tell the truth: `.indeterminate` once the owner may have the write, another code while it cannot.
-@Suite(.timeLimit(.minutes(2))) struct WriteErrorTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct WriteErrorTests {
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
     }

@@ -2,7 +2,7 @@
 import PeerCacheTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(3))) struct WriteManyTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct WriteManyTests {
     private static let keys = Array(0..<3_000)
 
     @Test(arguments: [1, 2]) func allPeersReadWhatWasWritten(copies: Int) async throws {

@@ -1,12 +1,13 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// Deploys that change the stored properties of an `everywhere` value.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct EverywhereDeployTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct EverywhereDeployTests {
     enum Before {
         struct Rule: Codable, Sendable { var name = "" }
         struct Flags: Codable, Sendable { var version = 0, rules: [String: [Rule]] = [:] }
@@ -73,7 +74,7 @@ import Testing
                 #expect(new.allSatisfy { $0.value.version == version && $0.value.limit == 7 })
             }
             let loads = database.row.withLock { $0.newLoads }
-            try await Task.sleep(for: .milliseconds(500))
+            try await ClusterClock.sleep(for: .milliseconds(500))
             #expect(database.row.withLock { $0.newLoads } == loads, "the versions do not keep reloading each other's values")
         }
     }
@@ -82,7 +83,7 @@ import Testing
         try await withCluster(of: 2) { peers in
             try await Database().before(peers[0]).reload()
             let new = peers[1].everywhere("flags", initially: After.Flags(), refreshEvery: .seconds(600)) {
-                try await Task.sleep(for: .seconds(600))
+                try await ClusterClock.sleep(for: .seconds(600))
                 return After.Flags()
             }
             try await new.waitUntilLoaded(timeout: .seconds(20))

@@ -7,7 +7,7 @@ import Testing
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(3))) struct EverywhereTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct EverywhereTests {
     struct Settings: Codable, Sendable, Equatable {
         var version = 0, text = ""
     }
@@ -67,7 +67,7 @@ import Testing
             for version in 2...4 {
                 source.version.store(version, ordering: .relaxed)
                 let peer = cluster.peers[0], reloading = Task { try await source.settings(peer).reload() }
-                try await Task.sleep(for: .milliseconds(version))
+                try await ClusterClock.sleep(for: .milliseconds(version))
                 try await cluster.kill(cluster.peers[version % 3])  // the one that reloads, or another one
                 reloading.cancel()
                 _ = await reloading.result
@@ -94,7 +94,7 @@ import Testing
         let peer = try CachePeer.alone(), source = Source(), hungLoad = isHungReload ? 2 : 1
         let value = peer.everywhere("number", initially: 0, refreshEvery: .seconds(60)) {
             let number = source.loads.add(1, ordering: .relaxed).newValue
-            if number == hungLoad { try await Task.sleep(for: .seconds(600)) }
+            if number == hungLoad { try await ClusterClock.sleep(for: .seconds(600)) }
             return number
         }
         try await eventually("the first load has begun") { source.loads.load(ordering: .relaxed) == 1 }
@@ -214,7 +214,7 @@ import Testing
     }
 
     /// An object that is replaced while others read it is whole, and gone in the end.
-    @Test func readersSeeWholeValues() async throws {
+    @Test(.realTime) func readersSeeWholeValues() async throws {
         let peer = try CachePeer.alone(), source = Source()
         let value = peer.everywhere("pairs", initially: [0, 0], refreshEvery: .seconds(60)) {
             let number = source.loads.add(1, ordering: .relaxed).newValue

@@ -8,7 +8,7 @@ import Testing
 import WireSamples
 
 /// Strangers that do not know the secret: whatever they send, they become no member, are gone in time, and cost nobody.
-@Suite(.timeLimit(.minutes(3))) struct HostileHandshakeTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct HostileHandshakeTests {
     private static let connections = 400
 
     /// What one stranger sends, and whether it stays silent from then on.

@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCache
 
 /// Loaders that take many keys.
-@Suite(.serialized) struct BatchTests {
+@Suite(.simulated) struct BatchTests {
     struct Failure: Error {}
 
     /// Notes the keys of each call.
@@ -90,7 +90,7 @@ import Testing
                     calls += 1
                     return calls
                 }
-                while !isOpen.withLock({ $0 }) { try await Task.sleep(for: .milliseconds(5)) }
+                while !isOpen.withLock({ $0 }) { try await ClusterClock.sleep(for: .milliseconds(5)) }
                 return Dictionary(uniqueKeysWithValues: keys.map { ($0, Loaded("call \(call)")) })
             }
             let reader = Task { try await cache.getMany([1, 2]) }
@@ -109,7 +109,7 @@ import Testing
         let calls = Lock(0), isOpen = Lock(false)
         let batcher = LoadBatcher<Int, String>(countMax: 2, TaskOwner(countMax: 10)) { keys in
             calls.withLock { $0 += 1 }
-            while !isOpen.withLock({ $0 }) { try await Task.sleep(for: .milliseconds(5)) }
+            while !isOpen.withLock({ $0 }) { try await ClusterClock.sleep(for: .milliseconds(5)) }
             return [1: Loaded("one")]
         }
         let first = Task { try await batcher.load(1)?.value }, second = Task { try await batcher.load(2)?.value }

@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// Reads that ask the owner of a key, and load nothing.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct GetIfPresentTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct GetIfPresentTests {
     typealias Kind = LoadingFixture.Kind
 
     private func expect(_ value: String?, _ key: Int, _ fixture: LoadingFixture, sourceLocation: SourceLocation = #_sourceLocation)

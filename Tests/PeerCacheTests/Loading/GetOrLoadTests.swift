@@ -1,11 +1,12 @@
 import NIOCore
 import PeerCacheCore
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// Loaders of calls: they run where the call is made, one for each key in the whole cluster.
-@Suite(.serialized) struct GetOrLoadTests {
+@Suite(.simulated) struct GetOrLoadTests {
     typealias Kind = LoadingFixture.Kind
     struct Failure: Error {}
 
@@ -20,7 +21,7 @@ import Testing
                 state.calls += 1
                 return state.calls
             }
-            while !state.withLock({ $0.isOpen }) { try await Task.sleep(for: .milliseconds(5)) }
+            while !state.withLock({ $0.isOpen }) { try await ClusterClock.sleep(for: .milliseconds(5)) }
             return call
         }
     }

@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// Loaders that decide more than the value.
-@Suite(.serialized) struct LoadedTests {
+@Suite(.simulated) struct LoadedTests {
     /// What the loader returns, and what it was told.
     private final class Source: Sendable {
         private let state = Lock<(next: Loaded<String>, told: [String?])>((Loaded(nil), []))

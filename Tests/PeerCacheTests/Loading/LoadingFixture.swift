@@ -28,7 +28,7 @@ final class TestSource: Sendable {
             switch state.withLock({ $0.answer }) {
             case .value(let value): return value
             case .failure: throw Down()
-            case .silence: try await Task.sleep(for: .milliseconds(5))
+            case .silence: try await ClusterClock.sleep(for: .milliseconds(5))
             }
         }
     }

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCache
 
 /// Tests cache reads inside loaders, and the task-local values that loaders see.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct NestedLoadTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct NestedLoadTests {
     @TaskLocal static var tenant: String?
 
     // MARK: Near-cache entries

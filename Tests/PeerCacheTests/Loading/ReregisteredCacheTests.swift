@@ -3,7 +3,7 @@ import Testing
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(1))) struct ReregisteredCacheTests {
+@Suite(.simulated, .timeLimit(.minutes(1))) struct ReregisteredCacheTests {
     /// A cache of plain bytes gets its types while a caller loads one of its keys. Whoever waits for that load is still told when it takes too long.
     @Test func loadsOfBeforeEndInTime() async throws {
         try await withTestCluster(1) { cluster in

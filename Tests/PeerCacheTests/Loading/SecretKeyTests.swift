@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// `keysAreSecret` applies if any registration of a cache sets it.
-@Suite struct SecretKeyTests {
+@Suite(.simulated) struct SecretKeyTests {
     private func sessions(_ peer: CachePeer, loader: @escaping @Sendable (String) async throws -> String?) -> Cache<String, String> {
         _ = peer.cache("sessions", key: String.self, value: String.self, options: .init(loadTimeout: .milliseconds(20)), loader: loader)
         return peer.cache("sessions", key: String.self, value: String.self, options: .init(keysAreSecret: true))

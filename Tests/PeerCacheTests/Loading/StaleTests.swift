@@ -1,10 +1,11 @@
 import PeerCacheCore
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// What a read returns while the loader delivers, is slow, fails, or is not there: the table of `Loading.md`.
-@Suite(.serialized) struct StaleTests {
+@Suite(.simulated) struct StaleTests {
     typealias Fixture = LoadingFixture
     typealias Kind = LoadingFixture.Kind
 
@@ -75,7 +76,7 @@ import Testing
             fixture.source.answers(.silence)
             let reader = Task { try await fixture.caches[0].get(2) }
             try await eventually("it loads") { fixture.source.loads == 2 }
-            try await Task.sleep(for: .milliseconds(50))
+            try await ClusterClock.sleep(for: .milliseconds(50))
             fixture.source.answers(.value("late"))
             #expect(try await reader.value == "late")
         }
@@ -183,7 +184,7 @@ import Testing
             ) { _ in row.withLock { $0 } }
             #expect(try await cache.get(1) == Row(version: 5))
             row.withLock { $0.version = 4 }
-            try await Task.sleep(for: .milliseconds(130))
+            try await ClusterClock.sleep(for: .milliseconds(130))
             #expect(try await cache.get(1) == Row(version: 5), "a replica that lags behind counts as a failure")
             row.withLock { $0.version = 6 }
             try await eventually("it has caught up") { try await cache.get(1) == Row(version: 6) }

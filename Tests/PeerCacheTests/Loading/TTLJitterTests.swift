@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCache
 
 /// Values that were stored together end one after another, each with all of its copies.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct TTLJitterTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TTLJitterTests {
     private static let keys = Array(0..<120)
 
     /// Milliseconds from the stamp to the end, at all holders, by key.

@@ -3,12 +3,13 @@ import MetricsTestKit
 import NIOCore
 import PeerCacheCore
 import PeerCacheStore
+import PeerCacheTransport
 import Testing
 import WireSamples
 
 @testable import PeerCache
 
-@Suite(.timeLimit(.minutes(2))) struct MetricTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct MetricTests {
     @Test func everyCounterHasOneMetricAndEveryMetricAName() {
         var caches: [CacheCounter] = [], peers: [PeerCounter] = []
         for metric in Metric.all {
@@ -31,8 +32,8 @@ import WireSamples
         for metric in Metric.all { #expect(page.contains("`\(metric.name)`"), "\(metric.name)") }
     }
 
-    @Test func thePageIsInPrometheusFormat() async throws {
-        let configure = { (configuration: inout CachePeerConfiguration) in
+    @Test(.realTime) func thePageIsInPrometheusFormat() async throws {
+        let configure = { @Sendable (configuration: inout CachePeerConfiguration) in
             configuration.admin = .init(port: 0)
             configuration.identity.region = "eu"
             configuration.otherRegions = ["us": .peers(["\(ClosedPorts.first)"])]
@@ -89,7 +90,7 @@ import WireSamples
     }
 
     /// Both take the locks of the registry and of the reporter.
-    @Test func cachesCanBeRegisteredWhileMetricsAreReported() async throws {
+    @Test(.realTime) func cachesCanBeRegisteredWhileMetricsAreReported() async throws {
         var configuration = CachePeerConfiguration(cluster: "test")
         configuration.metricsFactory = TestMetrics()
         let peer = try CachePeer(configuration: configuration)
@@ -147,7 +148,7 @@ import WireSamples
             let peer = peers[0]
             let strict = peers.map { peer in
                 peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)) { key in
-                    try await Task.sleep(for: .milliseconds(30))
+                    try await ClusterClock.sleep(for: .milliseconds(30))
                     return key
                 }
             }[0]

@@ -19,7 +19,7 @@ private final class Number: Sendable {
 }
 
 /// Near copies live an hour here: only what the owners say, or fail to say, can end them within a test.
-@Suite(.timeLimit(.minutes(2))) struct NearCoherenceTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct NearCoherenceTests {
     private static let options = CacheOptions(copies: 1, nearFor: .seconds(3600), nearSampling: 1)
 
     /// The cache on each peer, once the slots are gathered that it made them hold: until then no near copies are made.

@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCache
 
 /// Values that are objects of a class: what one reader does to its object is not seen by the others.
-@Suite struct ObjectTests {
+@Suite(.simulated) struct ObjectTests {
     private final class Row: Codable, @unchecked Sendable {  // unchecked: the tests change an object in one task only
         var text: String
         init(_ text: String) { self.text = text }

@@ -7,7 +7,7 @@ import WireSamples
 @testable import PeerCache
 
 /// Two regions of two peers each, in this process.
-@Suite(.timeLimit(.minutes(3)), .serialized) struct RegionTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct RegionTests {
     /// Addresses of a region.
     private final class Seeds: PeerDiscovery {
         let addresses = Lock<[String]>([])

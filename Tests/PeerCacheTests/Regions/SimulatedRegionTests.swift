@@ -3,7 +3,7 @@ import Testing
 import WireSamples
 
 /// `PEERCACHE_REGION_HISTORIES=100000` runs more of them.
-@Suite struct SimulatedRegionTests {
+@Suite(.realTime) struct SimulatedRegionTests {
     private let count = ProcessInfo.processInfo.environment["PEERCACHE_REGION_HISTORIES"].flatMap { UInt64($0) } ?? 300
 
     /// Values that follow from region to region.

@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCache
 
 /// `CachePeer.alone()`, as users' unit tests use it.
-@Suite(.timeLimit(.minutes(1))) struct AlonePeerTests {
+@Suite(.realTime, .timeLimit(.minutes(1))) struct AlonePeerTests {
     private let clock = ManualClock()
 
     private struct Offline: Error {}

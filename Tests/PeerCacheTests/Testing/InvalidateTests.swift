@@ -5,7 +5,7 @@ import Synchronization
 import Testing
 
 /// `invalidate` while owners do not answer.
-@Suite(.timeLimit(.minutes(3))) struct InvalidateTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct InvalidateTests {
     private static let keys = Array(0..<60)
 
     /// Caches whose loader reads a database, of which all rows have the same value.

@@ -4,7 +4,7 @@ import Synchronization
 import Testing
 
 /// Peers that are killed while others write.
-@Suite(.timeLimit(.minutes(3))) struct KilledOwnerTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct KilledOwnerTests {
     private final class Outcome: Sendable {
         private let state = Mutex((writes: 0, errors: [String](), isOver: false))
 

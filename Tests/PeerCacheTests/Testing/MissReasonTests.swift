@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCache
 
 /// Whether misses are counted by their reason, and `explain` tells it. How many are named rightly is tested in `KeyPastTests`.
-@Suite(.timeLimit(.minutes(2))) struct MissReasonTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct MissReasonTests {
     private let clock = ManualClock()
 
     private func expect(

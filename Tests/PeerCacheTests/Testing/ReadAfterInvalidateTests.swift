@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCache
 
 /// After `invalidate` has returned, the calling process does not read the old value.
-@Suite(.timeLimit(.minutes(3)), .serialized) struct ReadAfterInvalidateTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct ReadAfterInvalidateTests {
     enum Target: CaseIterable { case keys, tag }
 
     private static let keys = Array(0..<24)

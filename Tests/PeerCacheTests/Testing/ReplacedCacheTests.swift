@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCache
 
 /// A deploy gives a cache another name and type. Peer 0 runs the old program, and peer 1 runs the new one.
-@Suite(.timeLimit(.minutes(2))) struct ReplacedCacheTests {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ReplacedCacheTests {
     private static let keys = Array(0..<20)
 
     private func oldCache(_ cluster: TestCluster) -> Cache<Int, String> {

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCache
 
 /// A tag removal affects the values that have the tag, and nothing else.
-@Suite(.timeLimit(.minutes(3)), .serialized) struct TagIsolationTests {
+@Suite(.simulated, .timeLimit(.minutes(3))) struct TagIsolationTests {
     private static let keys = Array(0..<30)
 
     private func names(_ prefix: String, _ count: Int) -> [String] { (0..<count).map { "\(prefix):\($0)" } }
@@ -118,7 +118,7 @@ import Testing
             for key in Self.keys { try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : []) }
             try await cluster.divide([cluster.peers[2]])
             // The peers note the absence with their next tick.
-            try await Task.sleep(for: .milliseconds(500))
+            try await ClusterClock.sleep(for: .milliseconds(500))
             try await caches[0].removeAll(tagged: "red")
             try await others[0].removeAll(taggedAnyOf: names("other", laterRemovals))
             try await cluster.heal()
@@ -144,7 +144,7 @@ final class GatedSource: Sendable {
             state.loads += 1
             return state.value
         }
-        while !state.withLock({ $0.isOpen }) { try await Task.sleep(for: .milliseconds(2)) }
+        while !state.withLock({ $0.isOpen }) { try await ClusterClock.sleep(for: .milliseconds(2)) }
         return value
     }
 }

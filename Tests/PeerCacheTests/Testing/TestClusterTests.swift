@@ -3,7 +3,7 @@ import PeerCacheTesting
 import Testing
 
 /// `withTestCluster`, as users' tests use it.
-@Suite(.timeLimit(.minutes(3))) struct TestClusterTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct TestClusterTests {
     /// Two holders have each value when it is set.
     @Sendable private static func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(600), copies: 3, ackedBy: 2))

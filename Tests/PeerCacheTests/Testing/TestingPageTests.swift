@@ -27,7 +27,7 @@ import Testing
     }
 }
 
-@Test func aCancelledPeerEnds() async throws {
+@Test(.realTime) func aCancelledPeerEnds() async throws {
     let peer = try CachePeer(configuration: testConfiguration())
     let running = Task { try await peer.run() }
     try await eventually("it listens") { peer.address != nil }

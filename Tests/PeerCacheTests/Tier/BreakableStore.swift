@@ -1,5 +1,6 @@
 import PeerCache
 import PeerCacheCore
+import PeerCacheTransport
 
 /// A store that a test can break and mend.
 final class BreakableStore: TierStore {
@@ -36,9 +37,9 @@ final class BreakableStore: TierStore {
             switch state.withLock({ $0.mode }) {
             case .works: return
             case .fails: throw Broken()
-            case .hangs: try await Task.sleep(for: .milliseconds(5))
+            case .hangs: try await ClusterClock.sleep(for: .milliseconds(5))
             // In a task that nobody cancels.
-            case .hangsForGood: _ = await Task.detached { try? await Task.sleep(for: .milliseconds(5)) }.value
+            case .hangsForGood: _ = await Task.detached { try? await ClusterClock.sleep(for: .milliseconds(5)) }.value
             }
         }
     }

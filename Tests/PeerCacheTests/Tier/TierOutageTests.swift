@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCache
 
 /// What a store that fails, or that has older data than it had, cannot do to a cluster.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
     let store = BreakableStore()
     let source = CountedSource()
 

@@ -1,11 +1,12 @@
 import PeerCacheCore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// A peer that is still opening its first connection to the tier must not mistake that for an outage.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct TierStartupTests: TierFixture {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TierStartupTests: TierFixture {
     let store = BreakableStore()
     let source = CountedSource()
 
@@ -110,7 +111,7 @@ private struct SlowToConnect: TierStore {
     var afterDelay: @Sendable () -> Void = {}
 
     func connect() async throws -> String {
-        try await Task.sleep(for: .milliseconds(200))
+        try await ClusterClock.sleep(for: .milliseconds(200))
         afterDelay()
         return try await base.connect()
     }

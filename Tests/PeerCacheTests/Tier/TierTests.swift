@@ -1,12 +1,13 @@
 import NIOCore
 import PeerCacheCore
 import PeerCacheTesting
+import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
 
 /// Clusters with a store behind them.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct TierTests: TierFixture {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TierTests: TierFixture {
     let store = BreakableStore()
     let source = CountedSource()
 
@@ -149,7 +150,7 @@ import Testing
             try await caches[0].set(3, "long", ttl: .seconds(7200))
             try await expectIdle(peers)
         }
-        try await Task.sleep(for: .milliseconds(400))
+        try await ClusterClock.sleep(for: .milliseconds(400))
         try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
             try await caches[0].expect(2, nil)
             for (key, range) in [(1, 500...600), (3, 7100...7200)] {
