@@ -123,6 +123,8 @@ let simulation = Target.target(name: "PeerCacheSimulation", dependencies: ["Peer
 let testSupport: [Target] = [
     simulation, .target(name: "WireSamples", dependencies: ["PeerCacheProtocol"]), .target(name: "CAllocationCounter"),
     .target(name: "CTestResolver"),
+    .target(
+        name: "PeerCacheTestRuntime", dependencies: ["PeerCacheTransport", nio("NIOCore"), product("HeapModule", of: "swift-collections")]),
 ]
 for target in testSupport { target.path = "Tests/Support/\(target.name)" }
 
@@ -138,7 +140,7 @@ let tests: [Target] = [
     .testTarget(
         name: "PeerCacheTests",
         dependencies: [
-            "PeerCacheTesting", "WireSamples", "CAllocationCounter", metricsTestKit,
+            "PeerCacheTesting", "PeerCacheTestRuntime", "WireSamples", "CAllocationCounter", metricsTestKit,
             product("InMemoryTracing", of: "swift-distributed-tracing", trait: "Tracing"),
         ]),
     .testTarget(name: "PeerCacheRedisTests", dependencies: ["PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")]),

@@ -193,7 +193,7 @@ extension CachePeer {
         let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
         transport.leave()
         let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
-        try? await Task.sleep(for: configuration.leaveGrace)
+        try? await ClusterClock.sleep(for: configuration.leaveGrace)
         let isHandedOver = await handOver(transport, others, deadline)
         if await !engine.pendingRemovals.drain(within: .seconds(1)) {
             cluster.logger.warning(

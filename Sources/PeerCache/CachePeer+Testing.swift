@@ -22,7 +22,7 @@ extension CachePeer {
             for plugin in engine.plugins.all { await plugin.start() }
             while !Task.isCancelled, !engine.caches.isAbandoned {
                 engine.tickLocally()
-                try? await Task.sleep(for: ClusterClock.untilNextTick)
+                try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
             }
             if engine.caches.isAbandoned { engine.stop() }
         }

@@ -114,7 +114,7 @@ package final class VoterDriver: Plugin {
         await schemeAdded.wait { summary.withLock { !$0.votes.isEmpty } }
         while !Task.isCancelled {
             tick()
-            try? await Task.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
         }
     }
 

@@ -220,7 +220,7 @@ package final class Tier: Plugin {
     package func drain() async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
         while state.withLock({ $0.link.isUp && !$0.ledger.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
-            guard (try? await Task.sleep(for: .milliseconds(5))) != nil else { return }
+            guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }
     }
 

@@ -18,7 +18,7 @@ extension CachePeer {
             if rounds % 6_000 == 5_999 { logAdvice() }
             if rounds == 100 { warnIfAlone() }
             rounds += 1
-            try? await Task.sleep(for: ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
         }
         report()
     }

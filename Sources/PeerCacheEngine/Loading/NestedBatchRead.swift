@@ -105,10 +105,10 @@ struct NestedBatchRead: Sendable {
         try await withThrowingTaskGroup(of: Result.self) { group in
             group.addTask { try await shared() }
             group.addTask {
-                try await Task.sleep(for: delay)
+                try await ClusterClock.sleep(for: delay)
                 do { return try await fallback() } catch let error as any CodedError where error.kind == .overloaded {
                     // The shared read can still succeed. This task is cancelled when it ends.
-                    try await Task.sleep(for: cache.options.loadTimeout)
+                    try await ClusterClock.sleep(for: cache.options.loadTimeout)
                     throw error
                 }
             }

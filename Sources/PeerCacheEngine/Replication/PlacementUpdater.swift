@@ -122,7 +122,7 @@ package final class PlacementUpdater: Sendable {
                 let began = ClusterClock.monotonicNanoseconds
                 if update(view: view) { took = ClusterClock.monotonicNanoseconds - began }
             }
-            try? await Task.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
+            try? await ClusterClock.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
         }
     }
 

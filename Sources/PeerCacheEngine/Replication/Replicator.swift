@@ -136,7 +136,7 @@ package final class Replicator: Sendable {
             tick()
 
             let isBusy = state.withLock { $0.machine.isBusy }
-            try? await Task.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
         }
     }
 

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheTier
 
 /// What a store that fails, or that has older data than it had, cannot do to a cluster.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
     let store = BreakableStore()
     let source = CountedSource()
 
