@@ -66,3 +66,19 @@ final class MessagePackBuffer {
         return [isMap ? 0xdf : 0xdd] + withUnsafeBytes(of: count.bigEndian) { Array($0) }
     }
 }
+
+/// The integer types that `Codable` containers have a method for, apart from those of 128 bits, which MessagePack cannot represent.
+///
+/// A single method that is generic over this protocol satisfies all ten requirements of a container.
+protocol MessagePackInteger: FixedWidthInteger, Codable {}
+
+extension Int: MessagePackInteger {}
+extension Int8: MessagePackInteger {}
+extension Int16: MessagePackInteger {}
+extension Int32: MessagePackInteger {}
+extension Int64: MessagePackInteger {}
+extension UInt: MessagePackInteger {}
+extension UInt8: MessagePackInteger {}
+extension UInt16: MessagePackInteger {}
+extension UInt32: MessagePackInteger {}
+extension UInt64: MessagePackInteger {}

@@ -138,16 +138,7 @@ private struct MessagePackMap<Key: CodingKey>: KeyedEncodingContainerProtocol {
     func encode(_ value: String, forKey key: Key) { encoder.add(key) { $0.write(value) } }
     func encode(_ value: Double, forKey key: Key) { encoder.add(key) { $0.write(value) } }
     func encode(_ value: Float, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Int, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Int8, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Int16, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Int32, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Int64, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: UInt, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: UInt8, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: UInt16, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: UInt32, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: UInt64, forKey key: Key) { encoder.add(key) { $0.write(value) } }
+    func encode(_ value: some MessagePackInteger, forKey key: Key) { encoder.add(key) { $0.write(value) } }
     func encode(_ value: some Encodable, forKey key: Key) throws { try encoder.add(value, key) }
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) -> KeyedEncodingContainer<Nested> {
         encoder.addSide(key).container(keyedBy: type)
@@ -167,16 +158,7 @@ private struct MessagePackArray: UnkeyedEncodingContainer {
     func encode(_ value: String) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: Double) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: Float) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int8) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int16) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int32) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int64) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt8) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt16) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt32) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt64) { encoder.add(nil) { $0.write(value) } }
+    func encode(_ value: some MessagePackInteger) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: some Encodable) throws { try encoder.add(value, nil) }
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
         encoder.addSide(nil).container(keyedBy: type)
@@ -194,16 +176,7 @@ private struct MessagePackSingle: SingleValueEncodingContainer {
     func encode(_ value: String) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: Double) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: Float) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int8) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int16) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int32) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Int64) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt8) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt16) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt32) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: UInt64) { encoder.add(nil) { $0.write(value) } }
+    func encode(_ value: some MessagePackInteger) { encoder.add(nil) { $0.write(value) } }
     func encode(_ value: some Encodable) throws { try encoder.add(value, nil) }
 }
 
