@@ -52,15 +52,13 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
     private struct Waiter {
-        var missing: Int
+        let count: Int
         var replies: [RedisReply] = []
         let continuation: CheckedContinuation<[RedisReply], any Error>
     }
     private struct State {
         var input = ByteBuffer()
-        /// From `first` on.
-        var waiters: [Waiter] = []
-        var first = 0
+        var waiters = CircularBuffer<Waiter>()
         var isClosed = false
     }
     private let state = Lock(State())
@@ -71,7 +69,7 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
     /// False: the connection is closed, and the caller knows.
     func expect(_ count: Int, _ continuation: CheckedContinuation<[RedisReply], any Error>) -> Bool {
         let isOpen = state.withLock { state in
-            if !state.isClosed { state.waiters.append(Waiter(missing: count, continuation: continuation)) }
+            if !state.isClosed { state.waiters.append(Waiter(count: count, continuation: continuation)) }
             return !state.isClosed
         }
         if !isOpen { continuation.resume(throwing: ChannelError.ioOnClosedChannel) }
@@ -96,17 +94,12 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
     private func take(_ state: inout State) throws -> [Waiter] {
         var done: [Waiter] = []
         while let reply = try parser.next(&state.input) {
-            guard state.first < state.waiters.count else { throw RedisProtocolError(description: "the server sent a reply to nothing") }
-            state.waiters[state.first].replies.append(reply)
-            state.waiters[state.first].missing -= 1
-            if state.waiters[state.first].missing == 0 {
-                done.append(state.waiters[state.first])
-                state.first += 1
+            guard !state.waiters.isEmpty else { throw RedisProtocolError(description: "the server sent a reply to nothing") }
+            let isComplete = state.waiters.modify(state.waiters.startIndex) { waiter in
+                waiter.replies.append(reply)
+                return waiter.replies.count == waiter.count
             }
-        }
-        if state.first == state.waiters.count || state.first > 1024 {
-            state.waiters.removeFirst(state.first)
-            state.first = 0
+            if isComplete { done.append(state.waiters.removeFirst()) }
         }
         return done
     }
@@ -124,7 +117,7 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
     private func fail(_ error: any Error) {
         let waiters = state.withLock { state in
             defer { state = State(isClosed: true) }
-            return state.waiters[state.first...]
+            return state.waiters
         }
         for waiter in waiters { waiter.continuation.resume(throwing: error) }
     }

@@ -68,8 +68,6 @@ final class Command: Sendable {
     }
 
     func takes(count: Int) -> Bool { arity < 0 ? count >= -arity : count == arity }
-
-    var wrongCount: CommandError { CommandError("ERR wrong number of arguments for '\(name.lowercased())' command") }
 }
 
 extension Command {

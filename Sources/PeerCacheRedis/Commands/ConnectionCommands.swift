@@ -9,7 +9,7 @@ extension Command {
         Command("AUTH", -2, .connection, [.fast, .isForStrangers, .isForbiddenInMulti], "Tells the password.", .session(auth)),
         Command("SELECT", 2, .connection, [.fast], "Goes to another database, which is another cache.", .session(select)),
         Command("PING", -1, .connection, [.fast], "PONG, or the text that it brings.", .session(ping)),
-        Command("ECHO", 2, .connection, [.fast], "The text that it brings.", .session(echo)),
+        Command("ECHO", 2, .connection, [.fast], "The text that it brings.", .session(ping)),
         Command(
             "CLIENT", -2, .connection, [], "ID, SETNAME, GETNAME, SETINFO, INFO, LIST; NO-EVICT and NO-TOUCH have no effect.",
             .session(client)),
@@ -78,12 +78,8 @@ extension Command {
         switch arguments.count {
         case 1: .status("PONG")
         case 2: .bytes(arguments.buffer(1))
-        default: throw CommandError("ERR wrong number of arguments for 'ping' command")
+        default: throw .wrongCount("ping")
         }
-    }
-
-    private static func echo(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
-        .bytes(arguments.buffer(1))
     }
 
     // MARK: CLIENT

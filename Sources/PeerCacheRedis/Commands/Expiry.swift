@@ -4,6 +4,10 @@ internal import PeerCacheTransport
 enum Expiry {
     enum Unit: Sendable { case seconds, milliseconds }
 
+    private static let options: [(word: StaticString, unit: Unit, isAbsolute: Bool)] = [
+        ("EX", .seconds, false), ("PX", .milliseconds, false), ("EXAT", .seconds, true), ("PXAT", .milliseconds, true),
+    ]
+
     static var now: Int64 { Int64(clamping: ClusterClock.wallMilliseconds) }
 
     /// From now on; negative: it is over. Nil: no such time can be counted.
@@ -27,20 +31,9 @@ enum Expiry {
 
     /// `EX`, `PX`, `EXAT` or `PXAT` with its number, on which `index` is then. Nil: it is none of them.
     static func option(_ arguments: Arguments, _ index: inout Int, _ command: String) throws(CommandError) -> Duration? {
-        let unit: Unit, isAbsolute: Bool
-        if arguments.has("EX", at: index) {
-            (unit, isAbsolute) = (.seconds, false)
-        } else if arguments.has("PX", at: index) {
-            (unit, isAbsolute) = (.milliseconds, false)
-        } else if arguments.has("EXAT", at: index) {
-            (unit, isAbsolute) = (.seconds, true)
-        } else if arguments.has("PXAT", at: index) {
-            (unit, isAbsolute) = (.milliseconds, true)
-        } else {
-            return nil
-        }
+        guard let option = options.first(where: { arguments.has($0.word, at: index) }) else { return nil }
         index += 1
         guard index < arguments.count else { throw .syntax }
-        return try life(arguments, at: index, unit, isAbsolute: isAbsolute, command)
+        return try life(arguments, at: index, option.unit, isAbsolute: option.isAbsolute, command)
     }
 }

@@ -7,12 +7,12 @@ extension Command {
         Command("HMSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets fields of a hash.", .keys(hset)),
         Command("HGET", 3, .hash, [.readonly, .fast], keys: .one, "One field of a hash.", .keys(hget)),
         Command("HMGET", -3, .hash, [.readonly, .fast], keys: .one, "Several fields of a hash.", .keys(hmget)),
-        Command("HGETALL", 2, .hash, [.readonly], keys: .one, "All fields of a hash with their values.", .keys(hgetall)),
+        Command("HGETALL", 2, .hash, [.readonly], keys: .one, "All fields of a hash with their values.", hgetall),
         Command("HDEL", -3, .hash, [.write, .fast], keys: .one, "Removes fields of a hash.", .keys(hdel)),
         Command("HEXISTS", 3, .hash, [.readonly, .fast], keys: .one, "Whether a hash has a field.", .keys(hexists)),
-        Command("HLEN", 2, .hash, [.readonly, .fast], keys: .one, "How many fields a hash has.", .keys(hlen)),
-        Command("HKEYS", 2, .hash, [.readonly], keys: .one, "The names of a hash's fields.", .keys(hkeys)),
-        Command("HVALS", 2, .hash, [.readonly], keys: .one, "The values of a hash's fields.", .keys(hvals)),
+        Command("HLEN", 2, .hash, [.readonly, .fast], keys: .one, "How many fields a hash has.", hlen),
+        Command("HKEYS", 2, .hash, [.readonly], keys: .one, "The names of a hash's fields.", hkeys),
+        Command("HVALS", 2, .hash, [.readonly], keys: .one, "The values of a hash's fields.", hvals),
         Command("HSTRLEN", 3, .hash, [.readonly, .fast], keys: .one, "The length of a field's value.", .keys(hstrlen)),
         Command("HSETNX", 4, .hash, [.write, .fast], keys: .one, "Sets a field if the hash has none of that name.", .keys(hsetnx)),
         Command("HINCRBY", 4, .hash, [.write, .fast], keys: .one, "Adds to the number in a field.", .keys(hincrby)),
@@ -35,50 +35,35 @@ extension Command {
         return KeyPlan(arguments.array(1), .read { state throws(CommandError) -> Reply in body(try HashValue(state.value, kind)) })
     }
 
+    /// A command whose only argument is the key of a hash or a set.
+    static func read(_ body: @escaping @Sendable (HashValue) -> Reply) -> Action { .keys { read($0, body) } }
+
     static func names(_ arguments: Arguments) -> [ByteBuffer] { (2..<arguments.count).map { arguments.buffer($0) } }
 
     private static func hset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let isOlder = arguments.has("HMSET", at: 0)
-        guard arguments.count % 2 == 0 else {
-            throw CommandError("ERR wrong number of arguments for '\(isOlder ? "hmset" : "hset")' command")
-        }
+        guard arguments.count % 2 == 0 else { throw .wrongCount(isOlder ? "hmset" : "hset") }
         let fields = stride(from: 2, to: arguments.count, by: 2).map { (arguments.buffer($0), arguments.buffer($0 + 1)) }
         return KeyPlan(arguments.array(1), .setFields(fields) { isOlder ? .ok : .integer(Int64($0)) })
     }
 
     private static func hget(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let name = arguments.buffer(2)
-        return read(arguments) { $0[name].map { .bytes($0) } ?? .null }
+        return read(arguments) { .value($0[name]) }
     }
 
     private static func hmget(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let names = names(arguments)
-        return read(arguments) { hash in
-            var hash = hash
-            if names.count > 8 { hash.index() }
-            return .list(names.map { hash[$0].map { .bytes($0) } ?? .null })
-        }
+        KeyPlan(arguments.array(1), .fields(names(arguments)))
     }
 
-    private static func hgetall(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        read(arguments) { .map($0.fields.flatMap { [.bytes($0.name), .bytes($0.value)] }) }
-    }
+    private static let hgetall = read { .map($0.fields.flatMap { [.bytes($0.name), .bytes($0.value)] }) }
+    private static let hkeys = read { .list($0.fields.map { .bytes($0.name) }) }
+    private static let hvals = read { .list($0.fields.map { .bytes($0.value) }) }
+    static let hlen = read { .integer(Int64($0.fields.count)) }
 
     static func hexists(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let name = arguments.buffer(2)
         return read(arguments) { .bool($0[name] != nil) }
-    }
-
-    static func hlen(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        read(arguments) { .integer(Int64($0.fields.count)) }
-    }
-
-    private static func hkeys(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        read(arguments) { .list($0.fields.map { .bytes($0.name) }) }
-    }
-
-    private static func hvals(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        read(arguments) { .list($0.fields.map { .bytes($0.value) }) }
     }
 
     private static func hstrlen(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -87,28 +72,11 @@ extension Command {
     }
 
     static func hscan(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        guard let cursor = arguments.integer(2), cursor >= 0 else { throw CommandError("ERR invalid cursor") }
-        var glob: Glob?, hasValues = kind(arguments) != .set, index = 3
-        while index < arguments.count {
-            if arguments.has("NOVALUES", at: index) {
-                hasValues = false
-                index += 1
-                continue
-            }
-            guard index + 1 < arguments.count else { throw .syntax }
-            if arguments.has("MATCH", at: index) {
-                glob = try KeyListing.pattern(arguments, at: index + 1)
-            } else if arguments.has("COUNT", at: index) {
-                guard let count = arguments.integer(index + 1) else { throw .notInteger }
-                guard count > 0 else { throw .syntax }
-            } else {
-                throw .syntax
-            }
-            index += 2
-        }
-        return read(arguments) { [glob, hasValues] hash in
+        let options = try ScanOptions(arguments, cursorAt: 2, isOfKeys: false), hasValues = options.wantsValues && kind(arguments) != .set
+        return read(arguments) { hash in
             var steps = Glob.stepsMax
-            let fields = hash.fields.filter { field in glob.map { $0.matches(Array(field.name.readableBytesView), &steps) } ?? true }
+            let fields = hash.fields.filter { field in options.glob.map { $0.matches(Array(field.name.readableBytesView), &steps) } ?? true
+            }
             if steps < 0 { return .error("ERR the pattern takes more than \(Glob.stepsMax) comparisons: use a shorter one") }
             return .list([.string("0"), .list(fields.flatMap { hasValues ? [.bytes($0.name), .bytes($0.value)] : [.bytes($0.name)] })])
         }
@@ -140,8 +108,7 @@ extension Command {
             guard let old = old.map({ $0.withUnsafeReadableBytes { Arguments.integer($0) } }) ?? 0 else {
                 throw CommandError("ERR hash value is not an integer")
             }
-            let (sum, isTooLarge) = old.addingReportingOverflow(number)
-            if isTooLarge { throw CommandError("ERR increment or decrement would overflow") }
+            let sum = try Decimals.sum(old, number)
             return (ByteBuffer(string: String(sum)), .integer(sum))
         }
     }
@@ -163,17 +130,15 @@ extension Command {
         _ arguments: Arguments, _ change: @escaping @Sendable (ByteBuffer?) throws(CommandError) -> (ByteBuffer?, Reply)
     ) -> KeyPlan {
         let name = arguments.buffer(2)
-        return KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                var hash = try HashValue(state.value)
-                let (value, reply) = try change(hash[name])
-                if let value {
-                    _ = hash.set(name, value)
-                    state.replace(hash.bytes)
-                }
-                return reply
-            })
+        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            var hash = try HashValue(state.value)
+            let (value, reply) = try change(hash[name])
+            if let value {
+                _ = hash.set(name, value)
+                state.replace(hash.bytes)
+            }
+            return reply
+        }
     }
 
     static func hdel(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -185,18 +150,25 @@ extension Command {
         _ arguments: Arguments, _ body: @escaping @Sendable (inout HashValue) throws(CommandError) -> Reply
     ) -> KeyPlan {
         let kind = kind(arguments)
-        return KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                var hash = try HashValue(state.value, kind)
-                let reply = try body(&hash)
-                if hash.isChanged { if hash.fields.isEmpty { state.remove() } else { try state.replace(hash.bytes, kind) } }
-                return reply
-            })
+        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            var hash = try HashValue(state.value, kind)
+            let reply = try body(&hash)
+            if hash.isChanged { if hash.fields.isEmpty { state.remove() } else { try state.replace(hash.bytes, kind) } }
+            return reply
+        }
     }
 }
 
 extension KeyOperation {
+    /// Reads several fields of a hash.
+    static func fields(_ names: [ByteBuffer]) -> KeyOperation {
+        .read { state throws(CommandError) -> Reply in
+            var hash = try HashValue(state.value)
+            if names.count > 8 { hash.index() }
+            return .list(names.map { .value(hash[$0]) })
+        }
+    }
+
     /// Sets fields of a hash, whose life stays.
     /// - Parameter reply: is given how many fields are new.
     static func setFields(

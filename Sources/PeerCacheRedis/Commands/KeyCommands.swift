@@ -8,20 +8,23 @@ extension Command {
         Command("TOUCH", -2, .generic, [.readonly, .fast], keys: .all, "How many of the keys there are.", .keys(exists)),
         Command("TYPE", 2, .generic, [.readonly, .fast], keys: .one, "string, hash, list, set, zset or none.", .keys(type)),
         Command(
-            "EXPIRE", -3, .generic, [.write, .fast], keys: .one, "Lets a key end after some seconds; with NX, XX, GT or LT.", .keys(expire)),
+            "EXPIRE", -3, .generic, [.write, .fast], keys: .one, "Lets a key end after some seconds; with NX, XX, GT or LT.",
+            expire(.seconds)),
         Command(
             "PEXPIRE", -3, .generic, [.write, .fast], keys: .one, "Lets a key end after some milliseconds; with NX, XX, GT or LT.",
-            .keys(pexpire)),
-        Command("EXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Lets a key end at a time in seconds since 1970.", .keys(expireat)),
+            expire(.milliseconds)),
         Command(
-            "PEXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Lets a key end at a time in milliseconds since 1970.", .keys(pexpireat)
-        ),
+            "EXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Lets a key end at a time in seconds since 1970.",
+            expire(.seconds, isAbsolute: true)),
+        Command(
+            "PEXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Lets a key end at a time in milliseconds since 1970.",
+            expire(.milliseconds, isAbsolute: true)),
         Command("PERSIST", 2, .generic, [.write, .fast], keys: .one, "Takes a key's expiry away.", .keys(persist)),
-        Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "What is left of a key's life, in seconds.", .keys(ttl)),
-        Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "What is left of a key's life, in milliseconds.", .keys(pttl)),
-        Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "When a key ends, in seconds since 1970.", .keys(expiretime)),
+        Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "What is left of a key's life, in seconds.", ttl),
+        Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "What is left of a key's life, in milliseconds.", pttl),
+        Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "When a key ends, in seconds since 1970.", expiretime),
         Command(
-            "PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "When a key ends, in milliseconds since 1970.", .keys(pexpiretime)),
+            "PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "When a key ends, in milliseconds since 1970.", pexpiretime),
         Command(
             "SCAN", -2, .generic, [.readonly], "Some of the keys, and where to go on; with MATCH, COUNT and TYPE.",
             .database(KeyListing.scan)),
@@ -67,12 +70,8 @@ extension Command {
 
     // MARK: Facts about values
 
-    private static func facts(
-        _ arguments: Arguments, _ session: Session, _ body: @escaping @Sendable (ByteBuffer) -> Reply
-    ) -> Work {
-        .keys(
-            KeyPlan(arguments.array(2), .read { state throws(CommandError) -> Reply in state.value.map(body) ?? .null }),
-            database: session.database)
+    private static func facts(_ arguments: Arguments, _ session: Session, _ body: @escaping @Sendable (ByteBuffer) -> Reply) -> Work {
+        .keys(.read(arguments.array(2)) { $0.value.map(body) ?? .null }, database: session.database)
     }
 
     private static func object(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
@@ -113,29 +112,13 @@ extension Command {
     }
 
     private static func type(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan(
-            arguments.array(1),
-            .read { state throws(CommandError) -> Reply in
-                .status(state.value.map(CollectionValue.type) ?? "none")
-            })
+        KeyPlan.read(arguments.array(1)) { .status($0.value.map(CollectionValue.type) ?? "none") }
     }
 
     // MARK: Lives
 
-    private static func expire(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        try expire(arguments, .seconds, isAbsolute: false)
-    }
-
-    private static func pexpire(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        try expire(arguments, .milliseconds, isAbsolute: false)
-    }
-
-    private static func expireat(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        try expire(arguments, .seconds, isAbsolute: true)
-    }
-
-    private static func pexpireat(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        try expire(arguments, .milliseconds, isAbsolute: true)
+    private static func expire(_ unit: Expiry.Unit, isAbsolute: Bool = false) -> Action {
+        .keys { arguments throws(CommandError) in try expire(arguments, unit, isAbsolute: isAbsolute) }
     }
 
     private static func expire(_ arguments: Arguments, _ unit: Expiry.Unit, isAbsolute: Bool) throws(CommandError) -> KeyPlan {
@@ -145,7 +128,7 @@ extension Command {
         }
         var conditions: Set<Expiry.Condition> = []
         for index in 3..<max(3, arguments.count) {
-            guard let condition = Expiry.Condition.allCases.first(where: { arguments.has($0.word, at: index) }) else {
+            guard let condition = Expiry.Condition(rawValue: arguments.text(index).uppercased()) else {
                 throw CommandError("ERR Unsupported option \(arguments.text(index))")
             }
             conditions.insert(condition)
@@ -156,56 +139,43 @@ extension Command {
         guard !conditions.isSuperset(of: [.ifLater, .ifSooner]) else {
             throw CommandError("ERR GT and LT options at the same time are not compatible")
         }
-        return KeyPlan(
-            arguments.array(1),
-            .change { [conditions] state throws(CommandError) -> Reply in
-                guard state.exists, conditions.allSatisfy({ $0.allows(life, insteadOf: state.explicitTTL) }) else { return .integer(0) }
-                state.expire(after: life)
-                return .integer(1)
-            })
+        return KeyPlan.change(arguments.array(1)) { [conditions] state throws(CommandError) in
+            guard state.exists, conditions.allSatisfy({ $0.allows(life, insteadOf: state.explicitTTL) }) else { return .integer(0) }
+            state.expire(after: life)
+            return .integer(1)
+        }
     }
 
     private static func persist(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                let hadExpiry = state.ttl != nil
-                state.persist()
-                return .bool(hadExpiry)
-            })
+        KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            let hadExpiry = state.ttl != nil
+            state.persist()
+            return .bool(hadExpiry)
+        }
     }
 
     /// - Parameter number: is given the milliseconds that are left.
-    private static func life(_ arguments: Arguments, _ number: @escaping @Sendable (Int64) -> Int64) -> KeyPlan {
-        KeyPlan(
-            arguments.array(1),
-            .readLife { state throws(CommandError) -> Reply in
-                guard state.exists else { return .integer(-2) }
-                return .integer(state.ttl.map { number($0.milliseconds) } ?? -1)
-            })
+    private static func life(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
+        let operation = KeyOperation.readLife { state in
+            guard state.exists else { return .integer(-2) }
+            return .integer(state.ttl.map { number($0.milliseconds) } ?? -1)
+        }
+        return .keys { KeyPlan($0.array(1), operation) }
     }
 
-    private static func ttl(_ arguments: Arguments) throws(CommandError) -> KeyPlan { life(arguments) { ($0 + 500) / 1000 } }
-    private static func pttl(_ arguments: Arguments) throws(CommandError) -> KeyPlan { life(arguments) { $0 } }
-    private static func expiretime(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        life(arguments) { (Expiry.now + $0 + 500) / 1000 }
-    }
-    private static func pexpiretime(_ arguments: Arguments) throws(CommandError) -> KeyPlan { life(arguments) { Expiry.now + $0 } }
+    private static let ttl = life { ($0 + 500) / 1000 }
+    private static let pttl = life { $0 }
+    private static let expiretime = life { (Expiry.now + $0 + 500) / 1000 }
+    private static let pexpiretime = life { Expiry.now + $0 }
 }
 
 extension Expiry {
     /// When a key may get another expiry.
-    enum Condition: Sendable, CaseIterable {
-        case ifNone, ifSome, ifLater, ifSooner
-
-        var word: StaticString {
-            switch self {
-            case .ifNone: "NX"
-            case .ifSome: "XX"
-            case .ifLater: "GT"
-            case .ifSooner: "LT"
-            }
-        }
+    enum Condition: String, Sendable {
+        case ifNone = "NX"
+        case ifSome = "XX"
+        case ifLater = "GT"
+        case ifSooner = "LT"
 
         /// What does not expire counts as living for ever.
         func allows(_ new: Duration, insteadOf old: Duration?) -> Bool {

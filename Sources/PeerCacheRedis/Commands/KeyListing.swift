@@ -16,27 +16,10 @@ enum KeyListing {
     }
 
     static func scan(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
-        guard let cursor = arguments.integer(1), let cursor = Int(exactly: cursor), cursor >= 0 else {
-            throw CommandError("ERR invalid cursor")
-        }
-        var glob: Glob?, type: String?, index = 2
-        while index < arguments.count {
-            guard index + 1 < arguments.count else { throw CommandError.syntax }
-            if arguments.has("MATCH", at: index) {
-                glob = try pattern(arguments, at: index + 1)
-            } else if arguments.has("COUNT", at: index) {
-                guard let count = arguments.integer(index + 1) else { throw CommandError.notInteger }
-                guard count > 0 else { throw CommandError.syntax }
-            } else if arguments.has("TYPE", at: index) {
-                type = arguments.text(index + 1).lowercased()
-            } else {
-                throw CommandError.syntax
-            }
-            index += 2
-        }
-        let store = server.store(session.database), page = try await store.keys(from: cursor)
-        var found = glob.map { glob in page.keys.filter { glob.matches($0) } } ?? page.keys
-        if let type { found = try await keep(found, of: type, in: store) }
+        let options = try ScanOptions(arguments, cursorAt: 1, isOfKeys: true)
+        let store = server.store(session.database), page = try await store.keys(from: options.cursor)
+        var found = options.glob.map { glob in page.keys.filter { glob.matches($0) } } ?? page.keys
+        if let type = options.type { found = try await keep(found, of: type, in: store) }
         return .list([.string("\(page.next ?? 0)"), .list(found.map { .bytes(ByteBuffer(bytes: $0)) })])
     }
 
@@ -91,6 +74,37 @@ enum KeyListing {
             let page = try await server.store(session.database).keys(from: from)
             try body(page.keys)
             cursor = page.next
+        }
+    }
+}
+
+/// The cursor and the options of `SCAN`, or of its variants for hashes and sets.
+struct ScanOptions: Sendable {
+    let cursor: Int
+    private(set) var glob: Glob?
+    private(set) var type: String?
+    private(set) var wantsValues = true
+
+    /// - Parameter isOfKeys: Whether the command is `SCAN`, which takes `TYPE`. The others take `NOVALUES` instead.
+    init(_ arguments: Arguments, cursorAt position: Int, isOfKeys: Bool) throws(CommandError) {
+        guard let number = arguments.integer(position), let cursor = Int(exactly: number), cursor >= 0 else {
+            throw CommandError("ERR invalid cursor")
+        }
+        self.cursor = cursor
+        var rest = position + 1..<arguments.count
+        while let index = rest.popFirst() {
+            if !isOfKeys, arguments.has("NOVALUES", at: index) {
+                wantsValues = false
+            } else if arguments.has("MATCH", at: index), let value = rest.popFirst() {
+                glob = try KeyListing.pattern(arguments, at: value)
+            } else if arguments.has("COUNT", at: index), let value = rest.popFirst() {
+                guard let count = arguments.integer(value) else { throw .notInteger }
+                guard count > 0 else { throw .syntax }
+            } else if isOfKeys, arguments.has("TYPE", at: index), let value = rest.popFirst() {
+                type = arguments.text(value).lowercased()
+            } else {
+                throw .syntax
+            }
         }
     }
 }

@@ -49,9 +49,7 @@ extension Command {
     }
 
     private static func pop(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        guard arguments.count <= 3 else {
-            throw CommandError("ERR wrong number of arguments for '\(arguments.text(0).lowercased())' command")
-        }
+        guard arguments.count <= 3 else { throw .wrongCount(arguments.text(0)) }
         guard arguments.count == 3 else { return KeyPlan(arguments.array(1), pop(isLeft: isLeft(arguments))) }
         guard let count = arguments.integer(2), count >= 0 else { throw CommandError("ERR value is out of range, must be positive") }
         let isLeft = isLeft(arguments)

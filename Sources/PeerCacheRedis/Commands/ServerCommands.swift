@@ -38,7 +38,7 @@ extension Command {
         guard arguments.has("GET", at: 1) else {
             throw CommandError("ERR PeerCache is configured by the program that runs it: of CONFIG there is only GET")
         }
-        guard arguments.count > 2 else { throw CommandError("ERR wrong number of arguments for 'config|get' command") }
+        guard arguments.count > 2 else { throw CommandError.wrongCount("config|get") }
         let patterns = (2..<min(arguments.count, 66)).map { Glob(Array(arguments.text($0).lowercased().utf8.prefix(256))) }
         return .map(
             ServerInfo(server).settings.filter { setting in patterns.contains { $0.matches(Array(setting.name.utf8)) } }

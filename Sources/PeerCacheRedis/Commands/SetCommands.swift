@@ -6,17 +6,17 @@ extension Command {
         Command("SADD", -3, .set, [.write, .fast], keys: .one, "Adds members to a set; returns how many are new.", .keys(sadd)),
         Command("SREM", -3, .set, [.write, .fast], keys: .one, "Removes members of a set.", .keys(hdel)),
         Command("SPOP", -2, .set, [.write, .fast], keys: .one, "Takes a member out of a set, or so many, by chance.", .keys(spop)),
-        Command("SMEMBERS", 2, .set, [.readonly], keys: .one, "All members of a set.", .keys(smembers)),
+        Command("SMEMBERS", 2, .set, [.readonly], keys: .one, "All members of a set.", smembers),
         Command("SISMEMBER", 3, .set, [.readonly, .fast], keys: .one, "Whether a set has a member.", .keys(hexists)),
         Command("SRANDMEMBER", -2, .set, [.readonly], keys: .one, "Members of a set by chance: one, or so many.", .keys(hrandfield)),
-        Command("SCARD", 2, .set, [.readonly, .fast], keys: .one, "How many members a set has.", .keys(hlen)),
+        Command("SCARD", 2, .set, [.readonly, .fast], keys: .one, "How many members a set has.", hlen),
         Command("SSCAN", -3, .set, [.readonly], keys: .one, "All members of a set at once; with MATCH and COUNT.", .keys(hscan)),
         Command(
             "ZADD", -4, .sortedSet, [.write, .fast], keys: .one, "Adds members with scores; with NX, XX, GT, LT, CH and INCR.", .keys(zadd)),
         Command("ZINCRBY", 4, .sortedSet, [.write, .fast], keys: .one, "Adds to a member's score.", .keys(zadd)),
         Command("ZREM", -3, .sortedSet, [.write, .fast], keys: .one, "Removes members of a sorted set.", .keys(hdel)),
         Command("ZSCORE", 3, .sortedSet, [.readonly, .fast], keys: .one, "A member's score.", .keys(zscore)),
-        Command("ZCARD", 2, .sortedSet, [.readonly, .fast], keys: .one, "How many members a sorted set has.", .keys(hlen)),
+        Command("ZCARD", 2, .sortedSet, [.readonly, .fast], keys: .one, "How many members a sorted set has.", hlen),
         Command(
             "ZCOUNT", 4, .sortedSet, [.readonly, .fast], keys: .one, "How many members have a score from one to another.", .keys(zcount)),
         Command(
@@ -37,9 +37,7 @@ extension Command {
         KeyPlan(arguments.array(1), .setFields(names(arguments).map { ($0, ByteBuffer()) }, of: .set) { .integer(Int64($0)) })
     }
 
-    private static func smembers(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        read(arguments) { .set($0.fields.map { .bytes($0.name) }) }
-    }
+    private static let smembers = read { .set($0.fields.map { .bytes($0.name) }) }
 
     private static func spop(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let count = arguments.count == 2 ? 1 : arguments.integer(2) ?? -1, isOne = arguments.count == 2

@@ -7,8 +7,10 @@ extension Command {
         Command(
             "SET", -3, .string, [.write], keys: .one, replaces: true,
             "Stores a value; with EX, PX, EXAT, PXAT or KEEPTTL, NX or XX, and GET.", .keys(set)),
-        Command("SETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value for some seconds.", .keys(setex)),
-        Command("PSETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value for some milliseconds.", .keys(psetex)),
+        Command("SETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value for some seconds.", setex(.seconds, "setex")),
+        Command(
+            "PSETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value for some milliseconds.",
+            setex(.milliseconds, "psetex")),
         Command("SETNX", 3, .string, [.write, .fast], keys: .one, "Stores a value if the key has none.", .keys(setnx)),
         Command(
             "GETSET", 3, .string, [.write, .fast], keys: .one, replaces: true, "Stores a value and returns the old one.", .keys(getset)),
@@ -52,13 +54,11 @@ extension Command {
     }
 
     private static func getdel(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                guard let value = try state.string() else { return .null }
-                state.remove()
-                return .bytes(value)
-            })
+        KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            guard let value = try state.string() else { return .null }
+            state.remove()
+            return .bytes(value)
+        }
     }
 
     private static func getex(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -69,24 +69,20 @@ extension Command {
             ttl = life
         }
         guard index == arguments.count - 1 else { throw .syntax }
-        return KeyPlan(
-            arguments.array(1),
-            .change { [ttl] state throws(CommandError) -> Reply in
-                guard let value = try state.string() else { return .null }
-                if let ttl { state.expire(after: ttl) } else { state.persist() }
-                return .bytes(value)
-            })
+        return KeyPlan.change(arguments.array(1)) { [ttl] state throws(CommandError) in
+            guard let value = try state.string() else { return .null }
+            if let ttl { state.expire(after: ttl) } else { state.persist() }
+            return .bytes(value)
+        }
     }
 
     private static func getrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let part = try Part(arguments)
-        return KeyPlan(
-            arguments.array(1),
-            .read { state throws(CommandError) -> Reply in
-                guard let value = try state.string() else { return .string("") }
-                let part = part.of(value.readableBytes)
-                return value.getSlice(at: value.readerIndex + part.lowerBound, length: part.count).map { .bytes($0) } ?? .null
-            })
+        return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
+            guard let value = try state.string() else { return .string("") }
+            let part = part.of(value.readableBytes)
+            return value.getSlice(at: value.readerIndex + part.lowerBound, length: part.count).map { .bytes($0) } ?? .null
+        }
     }
 
     // MARK: Writing
@@ -114,24 +110,18 @@ extension Command {
             index += 1
         }
         if condition == nil, !keepsLife, !returnsOld { return KeyPlan(key, .store(value, ttl: ttl)) }
-        return KeyPlan(
-            key,
-            .change { [ttl, condition, keepsLife, returnsOld] state throws(CommandError) -> Reply in
-                let old: Reply = returnsOld ? try state.string().map { .bytes($0) } ?? .null : .null
-                if let condition, state.exists != (condition == .ifPresent) { return old }
-                if keepsLife { state.replace(value) } else { state.store(value, ttl: ttl) }
-                return returnsOld ? old : .ok
-            })
+        return KeyPlan.change(key) { [ttl, condition, keepsLife, returnsOld] state throws(CommandError) in
+            let old: Reply = returnsOld ? try state.string().map { .bytes($0) } ?? .null : .null
+            if let condition, state.exists != (condition == .ifPresent) { return old }
+            if keepsLife { state.replace(value) } else { state.store(value, ttl: ttl) }
+            return returnsOld ? old : .ok
+        }
     }
 
-    private static func setex(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let ttl = try Expiry.life(arguments, at: 2, .seconds, "setex")
-        return KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: ttl))
-    }
-
-    private static func psetex(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let ttl = try Expiry.life(arguments, at: 2, .milliseconds, "psetex")
-        return KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: ttl))
+    private static func setex(_ unit: Expiry.Unit, _ command: String) -> Action {
+        .keys { arguments throws(CommandError) in
+            KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: try Expiry.life(arguments, at: 2, unit, command)))
+        }
     }
 
     private static func setnx(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -140,17 +130,15 @@ extension Command {
 
     private static func getset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let value = arguments.buffer(2)
-        return KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                let old: Reply = try state.string().map { .bytes($0) } ?? .null
-                state.store(value, ttl: nil)
-                return old
-            })
+        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            let old: Reply = try state.string().map { .bytes($0) } ?? .null
+            state.store(value, ttl: nil)
+            return old
+        }
     }
 
     private static func mset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        guard arguments.count % 2 == 1 else { throw CommandError("ERR wrong number of arguments for 'mset' command") }
+        guard arguments.count % 2 == 1 else { throw .wrongCount("mset") }
         return KeyPlan(
             stride(from: 1, to: arguments.count, by: 2).map {
                 KeyStep(key: arguments.array($0), operation: .store(arguments.buffer($0 + 1), ttl: nil))
@@ -158,7 +146,7 @@ extension Command {
     }
 
     private static func msetnx(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        guard arguments.count % 2 == 1 else { throw CommandError("ERR wrong number of arguments for 'msetnx' command") }
+        guard arguments.count % 2 == 1 else { throw .wrongCount("msetnx") }
         let plan = try mset(arguments), database = session.database, keys = plan.steps.map { DatabaseKey($0.key, in: database) }
         return .atomic(
             AtomicCommand(
@@ -174,34 +162,30 @@ extension Command {
         guard let offset = arguments.integer(2) else { throw .notInteger }
         guard offset >= 0 else { throw CommandError("ERR offset is out of range") }
         let part = arguments.buffer(3)
-        return KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                var value = try state.string() ?? ByteBuffer()
-                guard part.readableBytes > 0 else { return .integer(Int64(value.readableBytes)) }
-                guard offset <= Int64(state.limits.valueBytesMax - part.readableBytes) else {
-                    throw CommandError("ERR string exceeds maximum allowed size, which is \(state.limits.valueBytesMax) bytes here")
-                }
-                let start = Int(offset), gap = start - value.readableBytes
-                if gap > 0 { value.writeRepeatingByte(0, count: gap) }
-                value.setBuffer(part, at: value.readerIndex + start)
-                let end = value.readerIndex + start + part.readableBytes
-                if end > value.writerIndex { value.moveWriterIndex(to: end) }
-                state.replace(value)
-                return .integer(Int64(value.readableBytes))
-            })
+        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            var value = try state.string() ?? ByteBuffer()
+            guard part.readableBytes > 0 else { return .integer(Int64(value.readableBytes)) }
+            guard offset <= Int64(state.limits.valueBytesMax - part.readableBytes) else {
+                throw CommandError("ERR string exceeds maximum allowed size, which is \(state.limits.valueBytesMax) bytes here")
+            }
+            let start = Int(offset), gap = start - value.readableBytes
+            if gap > 0 { value.writeRepeatingByte(0, count: gap) }
+            value.setBuffer(part, at: value.readerIndex + start)
+            let end = value.readerIndex + start + part.readableBytes
+            if end > value.writerIndex { value.moveWriterIndex(to: end) }
+            state.replace(value)
+            return .integer(Int64(value.readableBytes))
+        }
     }
 
     private static func append(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let more = arguments.buffer(2)
-        return KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                var value = try state.string() ?? ByteBuffer()
-                value.writeImmutableBuffer(more)
-                state.replace(value)
-                return .integer(Int64(value.readableBytes))
-            })
+        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            var value = try state.string() ?? ByteBuffer()
+            value.writeImmutableBuffer(more)
+            state.replace(value)
+            return .integer(Int64(value.readableBytes))
+        }
     }
 
     // MARK: Numbers
@@ -220,23 +204,25 @@ extension Command {
         guard number != .min else { throw CommandError("ERR decrement would overflow") }
         return KeyPlan(arguments.array(1), .add(-number))
     }
-}
 
-extension Command {
     private static func incrbyfloat(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let increment = arguments.text(2)
         _ = try Decimals.sum("0", increment)
-        return KeyPlan(
-            arguments.array(1),
-            .change { state throws(CommandError) -> Reply in
-                let sum = try Decimals.sum(try state.string().map { String(buffer: $0) } ?? "0", increment)
-                state.replace(ByteBuffer(string: sum))
-                return .string(sum)
-            })
+        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
+            let sum = try Decimals.sum(try state.string().map { String(buffer: $0) } ?? "0", increment)
+            state.replace(ByteBuffer(string: sum))
+            return .string(sum)
+        }
     }
 }
 
 enum Decimals {
+    static func sum(_ number: Int64, _ increment: Int64) throws(CommandError) -> Int64 {
+        let (sum, isTooLarge) = number.addingReportingOverflow(increment)
+        if isTooLarge { throw CommandError("ERR increment or decrement would overflow") }
+        return sum
+    }
+
     static func sum(_ number: String, _ increment: String) throws(CommandError) -> String {
         var text = [CChar](repeating: 0, count: 80)
         guard !number.utf8.contains(0), !increment.utf8.contains(0) else { throw .notDecimal }
@@ -265,8 +251,7 @@ extension KeyOperation {
                 guard let number = value.withUnsafeReadableBytes({ Arguments.integer($0) }) else { throw .notInteger }
                 old = number
             }
-            let (sum, isTooLarge) = old.addingReportingOverflow(number)
-            if isTooLarge { throw CommandError("ERR increment or decrement would overflow") }
+            let sum = try Decimals.sum(old, number)
             state.replace(ByteBuffer(string: String(sum)))
             return .integer(sum)
         }

@@ -11,10 +11,6 @@ struct ReplyQueue {
 
         static let nothing = Access()
         static let all = Access(concernsAll: true)
-
-        init(keys: [Int] = [], isWrite: Bool = false, concernsAll: Bool = false) {
-            (self.keys, self.isWrite, self.concernsAll) = (keys, isWrite, concernsAll)
-        }
     }
 
     private struct Entry {
@@ -23,10 +19,9 @@ struct ReplyQueue {
         var reply: Reply?
     }
 
-    /// From `first` on, as numbers of commands.
-    private var entries: [Entry] = []
+    private var entries = CircularBuffer<Entry>()
+    /// The number of the command whose entry comes first.
     private var first = 0
-    private var head = 0
     /// Commands under way that read a key; of one that writes, -1.
     private var users: [Int: Int] = [:]
     private var running = 0
@@ -34,8 +29,8 @@ struct ReplyQueue {
     /// Of replies that wait for earlier ones.
     private(set) var waitingBytes = 0
 
-    var isEmpty: Bool { head == entries.count }
-    var count: Int { entries.count - head }
+    var isEmpty: Bool { entries.isEmpty }
+    var count: Int { entries.count }
 
     /// Whether a command may begin before all earlier ones have ended.
     func mayStart(_ access: Access) -> Bool {
@@ -55,8 +50,9 @@ struct ReplyQueue {
     }
 
     mutating func finish(_ number: Int, _ reply: Reply) {
-        let index = number - first
-        guard entries.indices ~= index, entries[index].reply == nil else { return }
+        guard first..<first + entries.count ~= number else { return }
+        let index = entries.index(entries.startIndex, offsetBy: number - first)
+        guard entries[index].reply == nil else { return }
         let access = entries[index].access
         running -= 1
         if access.concernsAll { runningForAll -= 1 }
@@ -77,18 +73,10 @@ struct ReplyQueue {
 
     /// The reply whose turn it is; nil: it has not come yet, or there is none.
     mutating func next() -> (Reply, RespVersion)? {
-        guard head < entries.count, let reply = entries[head].reply else { return nil }
-        let version = entries[head].version
-        entries[head].reply = .null
-        head += 1
+        guard let reply = entries.first?.reply else { return nil }
+        first += 1
         waitingBytes -= reply.byteCount
-        // Each entry is moved once or so.
-        if head == entries.count || head > 64 && head * 2 > entries.count {
-            entries.removeFirst(head)
-            first += head
-            head = 0
-        }
-        return (reply, version)
+        return (reply, entries.removeFirst().version)
     }
 }
 

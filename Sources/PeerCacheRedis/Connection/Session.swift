@@ -17,19 +17,10 @@ struct Session: Sendable {
     /// Since `WATCH`.
     var watched: WatchedKeys?
 
-    init(id: Int64, address: String, isAuthenticated: Bool) {
-        (self.id, self.address, self.isAuthenticated) = (id, address, isAuthenticated)
-    }
-
     /// As `CLIENT INFO` shows it.
     var line: String {
         "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(transaction.map { "\($0.parts.count)" } ?? "-1") resp=\(version.rawValue) "
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
-    }
-
-    /// As after `RESET`.
-    mutating func reset(isAuthenticated: Bool) {
-        self = Session(id: id, address: address, isAuthenticated: isAuthenticated)
     }
 }
 
@@ -62,12 +53,12 @@ extension Session {
         }
         let command = CommandTable.all.commands[index]
         guard isAuthenticated || command.flags.contains(.isForStrangers) else { return refuse(.notAuthenticated) }
-        guard command.takes(count: arguments.count) else { return refuse(command.wrongCount) }
+        guard command.takes(count: arguments.count) else { return refuse(.wrongCount(command.name)) }
         if let work = refuseMissing(arguments, command, server) { return work }
         switch command.action {
         case .quit: return .close(.ok)
         case .reset:
-            reset(isAuthenticated: !server.hasPassword)
+            self = Session(id: id, address: address, isAuthenticated: !server.hasPassword)
             return .reply(.status("RESET"))
         case .multi:
             if transaction != nil { return .reply(.error("ERR MULTI calls can not be nested")) }

@@ -134,7 +134,7 @@ enum KeyOperation: Sendable {
     func run(_ state: inout KeyState) -> Reply {
         do throws(CommandError) {
             switch self {
-            case .text: return try state.string().map { .bytes($0) } ?? .null
+            case .text: return .value(try state.string())
             case .read(let body), .readLife(let body): return try body(state)
             case .store(let value, let ttl):
                 state.store(value, ttl: ttl)
@@ -179,6 +179,16 @@ struct KeyPlan: Sendable {
     init(_ steps: [KeyStep], _ combination: Combination) { (self.steps, self.combination) = (steps, combination) }
 
     init(_ key: [UInt8], _ operation: KeyOperation) { steps = [KeyStep(key: key, operation: operation)] }
+
+    /// A plan that reads the value of one key.
+    static func read(_ key: [UInt8], _ body: @escaping @Sendable (KeyState) throws(CommandError) -> Reply) -> KeyPlan {
+        KeyPlan(key, .read(body))
+    }
+
+    /// A plan that changes one key atomically.
+    static func change(_ key: [UInt8], _ body: @escaping @Sendable (inout KeyState) throws(CommandError) -> Reply) -> KeyPlan {
+        KeyPlan(key, .change(body))
+    }
 
     var isRead: Bool { steps.allSatisfy(\.operation.isRead) }
 

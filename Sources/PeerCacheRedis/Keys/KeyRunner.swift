@@ -237,20 +237,15 @@ struct KeyRunner: Sendable {
         }
         let together = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
-            func add(_ group: [Int]) {
+            var waiting = groups[...]
+            func startNext() {
+                guard let group = waiting.popFirst() else { return }
                 tasks.addTask { (group, await run(group.map { steps[$0] }, of: steps[group[0]].key, together)) }
             }
-            var next = 0
-            while next < min(Self.widthMax, groups.count) {
-                add(groups[next])
-                next += 1
-            }
+            for _ in 0..<Self.widthMax { startNext() }
             while let (group, results) = await tasks.next() {
                 for (index, reply) in zip(group, results) { replies[index] = reply }
-                if next < groups.count {
-                    add(groups[next])
-                    next += 1
-                }
+                startNext()
             }
         }
     }

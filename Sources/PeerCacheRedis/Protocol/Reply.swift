@@ -27,6 +27,7 @@ package enum Reply: Sendable, Hashable {
     static let emptyList = Reply.list([])
 
     static func string(_ text: String) -> Reply { .bytes(ByteBuffer(string: text)) }
+    static func value(_ bytes: ByteBuffer?) -> Reply { bytes.map { .bytes($0) } ?? .null }
     static func bool(_ isTrue: Bool) -> Reply { .integer(isTrue ? 1 : 0) }
 
     /// Whether it says that something went wrong.
@@ -39,6 +40,10 @@ struct CommandError: Error, Hashable {
     var text: String
 
     init(_ text: String) { self.text = text }
+
+    static func wrongCount(_ command: String) -> CommandError {
+        CommandError("ERR wrong number of arguments for '\(command.lowercased())' command")
+    }
 
     static let syntax = CommandError("ERR syntax error")
     static let notInteger = CommandError("ERR value is not an integer or out of range")

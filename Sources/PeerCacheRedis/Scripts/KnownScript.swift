@@ -67,7 +67,7 @@ struct KnownScript: Sendable {
         // .NET's `IDistributedCache` up to version 8.
         KnownScript(cacheEntry("HSET"), 4, setCacheEntry),
         KnownScript(cacheEntry("HMSET"), 4, setCacheEntry),
-        KnownScript("return redis.call('HMGET', KEYS[1], unpack(ARGV))", 0, fields),
+        KnownScript("return redis.call('HMGET', KEYS[1], unpack(ARGV))", 0) { .fields($0) },
     ]
 
     private static func lock(_ body: String) -> String {
@@ -163,14 +163,6 @@ struct KnownScript: Sendable {
             for (name, value) in fields { _ = hash.set(name, value) }
             if seconds == -1 { state.replace(hash.bytes) } else { state.store(hash.bytes, ttl: life) }
             return .integer(1)
-        }
-    }
-
-    private static func fields(_ names: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        .read { state throws(CommandError) -> Reply in
-            var hash = try HashValue(state.value)
-            if names.count > 8 { hash.index() }
-            return .list(names.map { hash[$0].map { .bytes($0) } ?? .null })
         }
     }
 }
