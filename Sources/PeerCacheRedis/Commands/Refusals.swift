@@ -1,63 +1,46 @@
 /// Commands of Redis that PeerCache does not have, by what they are about. The word in front is our own: some clients hide errors that begin
 /// with `ERR`.
 enum Refusals {
-    static let all: [(what: String, names: [String])] = [
-        (
-            "queues, and of lists and sets only what caches, locks and rate limiters need",
-            [
-                "BLMOVE", "BLMPOP", "BRPOP", "BRPOPLPUSH", "BZMPOP", "BZPOPMAX", "BZPOPMIN", "LINSERT", "LMOVE", "LMPOP", "LPOS", "LPUSHX",
-                "LREM",
-                "LSET", "RPOPLPUSH", "RPUSHX", "SDIFF", "SDIFFSTORE", "SINTER", "SINTERCARD", "SINTERSTORE", "SMISMEMBER", "SMOVE",
+    static let all: KeyValuePairs<String, [String]> = [
+        "queues, and of lists and sets only what caches, locks and rate limiters need": [
+            "BLMOVE", "BLMPOP", "BRPOP", "BRPOPLPUSH", "BZMPOP", "BZPOPMAX", "BZPOPMIN", "LINSERT", "LMOVE", "LMPOP", "LPOS", "LPUSHX",
+            "LREM", "LSET", "RPOPLPUSH", "RPUSHX", "SDIFF", "SDIFFSTORE", "SINTER", "SINTERCARD", "SINTERSTORE", "SMISMEMBER", "SMOVE",
 
-                "SUNION", "SUNIONSTORE", "ZDIFF", "ZDIFFSTORE", "ZINTER", "ZINTERCARD", "ZINTERSTORE", "ZLEXCOUNT", "ZMPOP", "ZMSCORE",
-                "ZPOPMAX",
-                "ZPOPMIN", "ZRANDMEMBER", "ZRANGEBYLEX", "ZRANGESTORE", "ZRANK", "ZREMRANGEBYLEX", "ZREVRANGEBYLEX", "ZREVRANK", "ZUNION",
-                "ZUNIONSTORE",
-            ]
-        ),
-        (
-            "places on a map",
-            [
-                "GEOADD", "GEODIST", "GEOHASH", "GEOPOS", "GEORADIUS", "GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO", "GEORADIUS_RO",
-                "GEOSEARCH",
-                "GEOSEARCHSTORE",
-            ]
-        ),
-        (
-            "streams",
-            [
-                "XACK", "XADD", "XAUTOCLAIM", "XCLAIM", "XDEL", "XGROUP", "XINFO", "XLEN", "XPENDING", "XRANGE", "XREAD", "XREADGROUP",
-                "XREVRANGE", "XSETID", "XTRIM",
-            ]
-        ),
-        (
-            "channels",
-            ["PSUBSCRIBE", "PUBLISH", "PUBSUB", "PUNSUBSCRIBE", "SPUBLISH", "SSUBSCRIBE", "SUBSCRIBE", "SUNSUBSCRIBE", "UNSUBSCRIBE"]
-        ),
-        (
-            "bitmaps and HyperLogLogs",
-            [
-                "BITCOUNT", "BITFIELD", "BITFIELD_RO", "BITOP", "BITPOS", "GETBIT", "PFADD", "PFCOUNT", "PFDEBUG", "PFMERGE", "PFSELFTEST",
-                "SETBIT",
-            ]
-        ),
-        ("functions", ["FCALL", "FCALL_RO", "FUNCTION"]),
-        (
-            "replication by the Redis protocol",
-            ["FAILOVER", "PSYNC", "REPLCONF", "REPLICAOF", "ROLE", "SENTINEL", "SLAVEOF", "SYNC", "WAIT", "WAITAOF"]
-        ),
-        ("files", ["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"]),
-        ("form of values to move them by", ["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"]),
-        ("way to move keys between databases; COPY stores them in another one", ["MOVE", "SWAPDB"]),
-        ("sorting, and no comparing of texts", ["LCS", "SORT", "SORT_RO"]),
-        ("users but `default`", ["ACL"]),
-        ("modules", ["MODULE"]),
-        ("log of slow commands; its metrics have the times", ["LATENCY", "SLOWLOG"]),
-        ("way for clients to watch or to stop the server", ["DEBUG", "LOLWUT", "MONITOR", "SHUTDOWN"]),
+            "SUNION", "SUNIONSTORE", "ZDIFF", "ZDIFFSTORE", "ZINTER", "ZINTERCARD", "ZINTERSTORE", "ZLEXCOUNT", "ZMPOP", "ZMSCORE",
+            "ZPOPMAX", "ZPOPMIN", "ZRANDMEMBER", "ZRANGEBYLEX", "ZRANGESTORE", "ZRANK", "ZREMRANGEBYLEX", "ZREVRANGEBYLEX", "ZREVRANK",
+            "ZUNION", "ZUNIONSTORE",
+        ],
+        "places on a map": [
+            "GEOADD", "GEODIST", "GEOHASH", "GEOPOS", "GEORADIUS", "GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO", "GEORADIUS_RO", "GEOSEARCH",
+            "GEOSEARCHSTORE",
+        ],
+        "streams": [
+            "XACK", "XADD", "XAUTOCLAIM", "XCLAIM", "XDEL", "XGROUP", "XINFO", "XLEN", "XPENDING", "XRANGE", "XREAD", "XREADGROUP",
+            "XREVRANGE", "XSETID", "XTRIM",
+        ],
+        "channels": [
+            "PSUBSCRIBE", "PUBLISH", "PUBSUB", "PUNSUBSCRIBE", "SPUBLISH", "SSUBSCRIBE", "SUBSCRIBE", "SUNSUBSCRIBE", "UNSUBSCRIBE",
+        ],
+        "bitmaps and HyperLogLogs": [
+            "BITCOUNT", "BITFIELD", "BITFIELD_RO", "BITOP", "BITPOS", "GETBIT", "PFADD", "PFCOUNT", "PFDEBUG", "PFMERGE", "PFSELFTEST",
+            "SETBIT",
+        ],
+        "functions": ["FCALL", "FCALL_RO", "FUNCTION"],
+        "replication by the Redis protocol": [
+            "FAILOVER", "PSYNC", "REPLCONF", "REPLICAOF", "ROLE", "SENTINEL", "SLAVEOF", "SYNC", "WAIT", "WAITAOF",
+        ],
+        "files": ["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
+        "form of values to move them by": ["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
+        "way to move keys between databases; COPY stores them in another one": ["MOVE", "SWAPDB"],
+        "sorting, and no comparing of texts": ["LCS", "SORT", "SORT_RO"],
+        "users but `default`": ["ACL"],
+        "modules": ["MODULE"],
+        "log of slow commands; its metrics have the times": ["LATENCY", "SLOWLOG"],
+        "way for clients to watch or to stop the server": ["DEBUG", "LOLWUT", "MONITOR", "SHUTDOWN"],
     ]
 
     private static let whats: [String: String] = Dictionary(
-        all.flatMap { group in group.names.map { ($0, group.what) } }, uniquingKeysWith: { first, _ in first })
+        all.flatMap { what, names in names.map { ($0, what) } }, uniquingKeysWith: { first, _ in first })
 
     /// What a client gets for a command that is not in the table.
     static func error(for arguments: Arguments) -> CommandError {

@@ -20,61 +20,46 @@ struct ServerInfo {
         server.databases.reduce(server.readFailures.count.load(ordering: .relaxed)) { $0 + $1.store.unansweredReads }
     }
 
-    private var sections: [(name: String, lines: [(String, String)])] {
+    private var sections: KeyValuePairs<String, [(String, String)]> {
         let uptime = max(0, ClusterClock.monotonicNanoseconds - server.started) / 1_000_000_000, caches = caches()
         func sum(_ counter: (PeerSnapshot.Cache) -> UInt64) -> String { "\(caches.reduce(0) { $0 &+ counter($1) })" }
         func count(_ counter: KeyPath<PeerSnapshot, UInt64>) -> String { "\(snapshot?[keyPath: counter] ?? 0)" }
         return [
-            (
-                "Server",
-                [
-                    ("redis_version", RedisServer.version), ("server_name", "peercache"), ("redis_mode", "standalone"),
-                    ("run_id", snapshot?.id ?? "0"), ("uptime_in_seconds", "\(uptime)"), ("uptime_in_days", "\(uptime / 86_400)"),
-                ]
-            ),
-            (
-                "Clients",
-                [
-                    ("connected_clients", "\(server.connections.load(ordering: .relaxed))"), ("blocked_clients", "0"),
-                    ("maxclients", "\(server.limits.connectionsMax)"),
-                ]
-            ),
-            (
-                "Memory",
-                [
-                    ("used_memory", "\(snapshot?.storeBytes ?? 0)"), ("maxmemory", "\(snapshot?.storeBytesMax ?? 0)"),
-                    ("maxmemory_policy", "allkeys-lru"),
-                ]
-            ),
-            ("Persistence", [("loading", "0"), ("rdb_changes_since_last_save", "0"), ("aof_enabled", "0")]),
-            (
-                "Stats",
-                [
-                    ("total_connections_received", "\(server.connectionsEver.load(ordering: .relaxed))"),
-                    ("total_commands_processed", "\(server.commands.load(ordering: .relaxed))"),
-                    ("rejected_connections", "\(server.connectionsRefused.load(ordering: .relaxed))"),
-                    ("keyspace_hits", sum { $0.nearHits &+ $0.ownHits &+ $0.peerHits }), ("keyspace_misses", sum { $0.misses }),
-                    ("evicted_keys", count(\.evictions)), ("expired_keys", count(\.expiries)),
-                    ("reads_failed", "\(failedReads)"),
-                ]
-            ),
-            ("Replication", [("role", "master"), ("connected_slaves", "0")]),
-            ("Cluster", [("cluster_enabled", "0")]),
-            (
-                "Keyspace",
-                server.databases.enumerated().compactMap { index, database in
-                    guard let entries = snapshot?.caches[database.name]?.entries, entries > 0 else { return nil }
-                    return ("db\(index)", "keys=\(entries),expires=0,avg_ttl=0")
-                }
-            ),
+            "Server": [
+                ("redis_version", RedisServer.version), ("server_name", "peercache"), ("redis_mode", "standalone"),
+                ("run_id", snapshot?.id ?? "0"), ("uptime_in_seconds", "\(uptime)"), ("uptime_in_days", "\(uptime / 86_400)"),
+            ],
+            "Clients": [
+                ("connected_clients", "\(server.connections.load(ordering: .relaxed))"), ("blocked_clients", "0"),
+                ("maxclients", "\(server.limits.connectionsMax)"),
+            ],
+            "Memory": [
+                ("used_memory", "\(snapshot?.storeBytes ?? 0)"), ("maxmemory", "\(snapshot?.storeBytesMax ?? 0)"),
+                ("maxmemory_policy", "allkeys-lru"),
+            ],
+            "Persistence": [("loading", "0"), ("rdb_changes_since_last_save", "0"), ("aof_enabled", "0")],
+            "Stats": [
+                ("total_connections_received", "\(server.connectionsEver.load(ordering: .relaxed))"),
+                ("total_commands_processed", "\(server.commands.load(ordering: .relaxed))"),
+                ("rejected_connections", "\(server.connectionsRefused.load(ordering: .relaxed))"),
+                ("keyspace_hits", sum { $0.nearHits &+ $0.ownHits &+ $0.peerHits }), ("keyspace_misses", sum { $0.misses }),
+                ("evicted_keys", count(\.evictions)), ("expired_keys", count(\.expiries)),
+                ("reads_failed", "\(failedReads)"),
+            ],
+            "Replication": [("role", "master"), ("connected_slaves", "0")],
+            "Cluster": [("cluster_enabled", "0")],
+            "Keyspace": server.databases.enumerated().compactMap { index, database in
+                guard let entries = snapshot?.caches[database.name]?.entries, entries > 0 else { return nil }
+                return ("db\(index)", "keys=\(entries),expires=0,avg_ttl=0")
+            },
         ]
     }
 
     /// - Parameter sections: in lower case; none, `all`, `default` or `everything`: all.
     func text(sections names: [String]) -> String {
         let wantsAll = names.isEmpty || !Set(names).isDisjoint(with: ["all", "default", "everything"])
-        return sections.filter { wantsAll || names.contains($0.name.lowercased()) }
-            .map { section in "# \(section.name)\r\n" + section.lines.map { "\($0):\($1)\r\n" }.joined() }.joined(separator: "\r\n")
+        return sections.filter { wantsAll || names.contains($0.key.lowercased()) }
+            .map { section in "# \(section.key)\r\n" + section.value.map { "\($0):\($1)\r\n" }.joined() }.joined(separator: "\r\n")
     }
 
     var settings: [(name: String, value: String)] {

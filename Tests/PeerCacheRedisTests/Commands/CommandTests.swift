@@ -286,7 +286,7 @@ import Testing
             #expect(CommandTable.all.find(command.name.lowercased())?.name == command.name)
             #expect(command.arity != 0 && !command.summary.isEmpty)
             #expect(command.keys.step == 0 || command.keys.first == 1)
-            #expect(!Refusals.all.contains { $0.names.contains(command.name) })
+            #expect(!Refusals.all.contains { $0.value.contains(command.name) })
         }
         let conversation = try Conversation()
         #expect(try conversation.ask("COMMAND COUNT") == ":\(commands.count)|")
