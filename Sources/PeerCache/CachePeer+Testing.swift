@@ -17,14 +17,15 @@ extension CachePeer {
         engine.store.adoptAll()
         engine.replicator.lease.holdForever()
         cluster.life.enter(.alone(isRun: false))
-        // A test may keep only a cache and release the peer, so this task keeps the engine running for as long as either exists.
-        cluster.tasks.start { [engine] in
+        // A test may keep only a handle and release the peer, so this task keeps the engine running for as long as either exists.
+        cluster.tasks.start { [engine, weak usage] in
+            var isInUse: Bool { usage != nil || !engine.caches.inUse.isEmpty }
             for plugin in engine.plugins.all { await plugin.start() }
-            while !Task.isCancelled, !engine.caches.isAbandoned {
+            while !Task.isCancelled, isInUse {
                 engine.tickLocally()
                 try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
             }
-            if engine.caches.isAbandoned { engine.stop() }
+            if !isInUse { engine.stop() }
         }
     }
 
@@ -57,3 +58,6 @@ extension CachePeer {
         return (Set((routing.view?.members ?? []).filter(\.status.isPresent).map(\.record.id.description)), routing.digest)
     }
 }
+
+/// Stays alive for as long as the application has a ``CachePeer`` or one of its ``Everywhere`` handles.
+final class UsageToken: Sendable {}

@@ -19,6 +19,8 @@ public final class CachePeer: Service, Sendable {
     let regions: Regions?
     let everywhereValues: EverywhereValues
     let broadcast = EventBroadcast()
+    /// Shared with the ``Everywhere`` handles, so that a peer without a network can tell whether the application still uses it.
+    let usage = UsageToken()
     let metrics: PeerMetrics
     package var cluster: Cluster { engine.cluster }
     /// Another one when the peer takes a new id.

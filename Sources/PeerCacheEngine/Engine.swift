@@ -1,6 +1,6 @@
 /// Creates the parts of a peer's engine, connects them, and drives their periodic work.
 ///
-/// Only `CachePeer` has a reference to this. Every part gets the other parts that it needs in its initialiser.
+/// No part has a reference to this. Each gets the other parts that it needs in its initialiser.
 package final class Engine: Sendable {
     package let cluster: Cluster
     package let store: ByteStore

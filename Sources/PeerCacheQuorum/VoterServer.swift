@@ -45,7 +45,7 @@ package struct VoterServer: Plugin {
             reply.refuse(scheme == nil ? .malformed : .incompatible)
             return nil
         }
-        guard let votes = voters.knownVotes(of: scheme) else {
+        guard let votes = cache?.votes as? VoteTable ?? voters.knownVotes(of: scheme) else {
             reply.send(abstention(under: placement))
             return nil
         }

@@ -3,6 +3,7 @@ public import PeerCacheEngine
 /// A value that every instance has: settings, prices, permissions. Made by ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
 public struct Everywhere<Value: Sendable>: Sendable {
     let core: EverywhereValue
+    let usage: UsageToken
     @usableFromInline let reader: EverywhereReader
 
     /// The latest value that this instance has heard of; the initial one until there is any. Never suspends, decodes, locks or allocates. O(1).
@@ -95,6 +96,6 @@ extension CachePeer {
                 })
         }
         if let problem = value.problem { engine.caches.noteProblem(problem) } else { value.step() }
-        return Everywhere(core: value, reader: EverywhereReader(value))
+        return Everywhere(core: value, usage: usage, reader: EverywhereReader(value))
     }
 }

@@ -14,8 +14,6 @@ package final class CacheRegistry: Sendable {
         /// Those that may still be used: of a `CachePeer` that is gone, or registered anew since.
         var released: [ReleasedCache] = []
 
-        var isClosed = false
-
         mutating func release(_ caches: [UntypedCache]) {
             released.removeAll { $0.cache == nil }
             released += caches.map { ReleasedCache(cache: $0) }
@@ -36,8 +34,6 @@ package final class CacheRegistry: Sendable {
     package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }
     /// Includes replaced registrations, whose loads may still be running, and the handles that have outlived their peer.
     package var inUse: [UntypedCache] { state.withLock { $0.all + $0.released.compactMap(\.cache) } }
-    /// Whether the application has released the peer and all of its caches.
-    package var isAbandoned: Bool { state.withLock { $0.isClosed } && inUse.isEmpty }
 
     package subscript(name: String) -> UntypedCache? { state.withLock { $0.byName[name] } }
 
@@ -86,7 +82,7 @@ package final class CacheRegistry: Sendable {
     /// Drops the strong references to the caches, which refer back to the registry. Handles that the application still has keep working.
     package func close() {
         state.withLock { state in
-            let before = exchange(&state, with: State(isClosed: true))
+            let before = exchange(&state, with: State())
             state.released = before.released
             state.release(before.all)
         }

@@ -5,7 +5,7 @@ extension UntypedCache {
     /// Finds the value of a key: in the own store, at its owner or voters, at other holders, or by the loader. Nil: the key has no value.
     ///
     /// - Parameter reason: why what was found before will not do.
-    /// - Throws: the loader's own error when it ran here; otherwise `PeerCacheError` or `CancellationError`.
+    /// - Throws: the loader's own error when it ran here; otherwise ``EngineError`` or `CancellationError`.
     package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> Found? {
         let found: Found?
         var reason = reason

@@ -1,12 +1,14 @@
 internal import CThreadNumber
 
 /// Counters that threads raise without sharing a cache line: each thread adds to the stripe of its own, a reader sums all stripes.
+@usableFromInline
 package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>: Sendable where Name.RawValue == Int {
+    @usableFromInline
     package final class Storage: Sendable {
-        static var stripes: Int { 16 }
-        let stride: Int
+        @inlinable static var stripes: Int { 16 }
+        @usableFromInline let stride: Int
         // Safe: the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
-        package nonisolated(unsafe) let words: UnsafeMutablePointer<Atomic<UInt64>>
+        @usableFromInline nonisolated(unsafe) let words: UnsafeMutablePointer<Atomic<UInt64>>
 
         init(names: Int) {
             stride = (names + 15) / 16 * 16  // whole pairs of cache lines: prefetchers fetch two
@@ -19,13 +21,15 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
         /// The new value of the thread's stripe.
         @discardableResult
         @inline(__always)
+        @inlinable
         package func add(_ name: Name, _ count: UInt64) -> UInt64 { add(at: name.rawValue, count) }
 
         /// As ``add(_:_:)`` for one of the words that `names` made room for.
         @discardableResult
         @inline(__always)
+        @inlinable
         package func add(at index: Int, _ count: UInt64) -> UInt64 {
-            let stripe = Int(truncatingIfNeeded: peercache_thread_number()) & (Self.stripes &- 1)
+            let stripe = threadNumber() & (Self.stripes &- 1)
             return words[stripe &* stride &+ index].wrappingAdd(count, ordering: .relaxed).newValue
         }
 
@@ -41,13 +45,17 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             UnsafeMutableRawPointer(words).deallocate()
         }
     }
-    package let storage = Storage(names: Name.allCases.count)
+    @usableFromInline package let storage = Storage(names: Name.allCases.count)
 
     package init() {}
 
     /// O(1), no lock.
+    @inlinable
     package func add(_ name: Name, _ count: UInt64 = 1) { storage.add(name, count) }
 
     /// The sum since the start. O(stripes).
     package func value(_ name: Name) -> UInt64 { storage.value(at: name.rawValue) }
 }
+
+@usableFromInline
+func threadNumber() -> Int { Int(truncatingIfNeeded: peercache_thread_number()) }

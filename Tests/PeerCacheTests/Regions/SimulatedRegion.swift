@@ -167,7 +167,7 @@ struct SimulatedRegion {
         return oldest.map { now - $0 > 2_000 } ?? false
     }
 
-    /// As ``Regions/ownersChanged(_:_:_:_:)``.
+    /// As ``Regions/ownersChanged(_:_:_:)``.
     private mutating func bury(_ id: UInt64) {
         change { $0.peers.removeAll { $0.id == id } }
         for index in peers.indices { peers[index].debt.owe(peers[index].recent.left { $0.low == id }, at: now) }

@@ -131,4 +131,13 @@ import Testing
         }
         try await eventually("the peer is freed") { store == nil }
     }
+
+    @Test func everywhereValueOutlivesItsPeer() async throws {
+        let value = try CachePeer.alone().everywhere("v", initially: 0, refreshEvery: .seconds(60)) {
+            try await ClusterClock.sleep(for: .milliseconds(300))
+            return 1
+        }
+        try await value.waitUntilLoaded()
+        #expect(value.value == 1)
+    }
 }

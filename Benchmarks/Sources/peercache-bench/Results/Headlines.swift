@@ -12,16 +12,12 @@ enum Headlines {
         var isTimeOfOne = false
     }
 
-    /// At most eight, what users gain first. The rest is in the page of results.
+    /// The README has room for only a few rows. The page of results has the rest.
     private static let rows = [
-        Row(text: "values loaded again while five instances are replaced, one after another", metric: "deploy.rolling.loads"),
-        Row(text: "a value from the own instance", metric: "near.peek.plain.10000.threads1", other: "Caffeine"),
-        Row(text: "a value from another instance", metric: "rpc.get.1.global.throughput", other: "redis GET", isTimeOfOne: true),
-        Row(text: "values from another instance, 50 callers", metric: "rpc.get.50.global.throughput", other: "redis GET"),
-        Row(text: "values from another instance, 50 callers", metric: "rpc.get.50.global.throughput", other: "groupcache Get"),
-        Row(text: "processor time of the answering instance per value", metric: "rpc.get.50.global.answering", other: "redis GET"),
-        Row(text: "values by `getMany`, 100 keys a call, 32 callers", metric: "many.100.32.keys", other: "redis MGET"),
-        Row(text: "`set` of another instance's keys, 50 callers", metric: "rpc.set.50.global.throughput", other: "redis SET"),
+        Row(text: "Local read (`peek`)", metric: "near.peek.plain.10000.threads1", other: "Caffeine"),
+        Row(text: "Remote read, one caller", metric: "rpc.get.1.global.throughput", other: "redis GET", isTimeOfOne: true),
+        Row(text: "Remote reads, 50 callers", metric: "rpc.get.50.global.throughput", other: "redis GET"),
+        Row(text: "Values reloaded during a rolling deploy of five instances", metric: "deploy.rolling.loads"),
     ]
     private static let begin = "<!-- Benchmarks/run writes what follows -->\n", end = "<!-- to here -->"
 
