@@ -238,7 +238,8 @@ extension FastCache {
         case .absent: return .done(.found(nil))
         case .load(let number, let old, let miss): return .done(.lease(LoadLease(lender: .at(owner), number: number, old: old, miss: miss)))
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-        case .refused(.shuttingDown) where needsAnswer && !offers: return .failed(.refused(isAgreed: true))  // It will soon have a successor.
+        // An owner that is shutting down will soon have a successor.
+        case .refused(.shuttingDown) where needsAnswer && !offers: return .failed(.refused(isAgreed: true))
         case .noLoader, .refused(.valueTooLarge), .refused(.shuttingDown): return .done(try await loadHere(key, offers: offers))
         default: return .failed(.unanswered(try silence(response, of: owner)))
         }

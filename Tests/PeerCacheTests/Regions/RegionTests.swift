@@ -200,7 +200,9 @@ import WireSamples
                 try await eventually("owners know what was written") {
                     cluster.clock.advance(by: .seconds(1))
                     return regions.caches(cluster).map(\.core).allSatisfy { cache in
-                        (0...30).allSatisfy { (cache.observers.last as? PeerCacheRegions.Regions)?.mayTell(of: cache, cache.key($0.keyBytes)) == false }
+                        (0...30).allSatisfy {
+                            (cache.observers.last as? PeerCacheRegions.Regions)?.mayTell(of: cache, cache.key($0.keyBytes)) == false
+                        }
                     }
                 }
             }

@@ -8,6 +8,7 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheEngine
 @testable import PeerCacheTier
 
 /// Clusters with a real Redis server behind them, which is killed, stopped, full, or restored. Times are printed, not asserted.
@@ -280,5 +281,5 @@ import Testing
 
 /// Lets `checkTierStore` try the library's own store.
 extension RedisTierStore: TierStore {
-    package func write(_ entries: [TierEntry]) async throws -> [Bool] { try await write(entries.map { ($0.key, $0.value, $0.lifetime) }) }
+    func write(_ entries: [TierEntry]) async throws -> [Bool] { try await write(entries.map { ($0.key, $0.value, $0.lifetime) }) }
 }
