@@ -70,6 +70,6 @@ import Testing
             return
         }
         life.enter(.stopped)
-        try await expectError(.shuttingDown) { try await life.started() }
+        try await expectError(.shuttingDown) { try await PeerCacheError.converting { try await life.started() } }
     }
 }
