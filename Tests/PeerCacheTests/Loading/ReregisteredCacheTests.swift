@@ -19,11 +19,11 @@ import Testing
             async let other = former.joinLoad(key, offers: false)
             let typed = peer.cache("c", key: Int.self, value: String.self)
             #expect(typed.core !== former)
-            guard case .failed(let error as PeerCacheError) = await other else {
+            guard case .failed(let error as EngineError) = await other else {
                 Issue.record("the load has ended without an error")
                 return
             }
-            #expect(error.code == .loadTimedOut)
+            #expect(error.kind == .loadTimedOut)
         }
     }
 }
