@@ -15,7 +15,7 @@ public enum MissReason: String, Sendable, Hashable, Codable, CaseIterable {
     case removed
     /// It was removed with one of its tags.
     case removedByTag = "removed_by_tag"
-    /// What was held could not be decoded by the cache's codec.
+    /// The cache's codec could not decode the stored value.
     case undecodable
     /// All peers that held the key's part of the cache have died within the last ten minutes, or none of them answered.
     case ownerLost = "owner_lost"

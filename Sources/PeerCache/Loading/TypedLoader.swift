@@ -14,7 +14,7 @@ extension ErasedLoader {
     }
 }
 
-/// The value that a loader is to replace, as it is told.
+/// The old value that is passed to a loader.
 struct Replaced<Value: Sendable> {
     let value: Value
     let found: Found

@@ -65,10 +65,10 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
         (self.key, self.value, self.codec, self.isVersioned, self.local) = (key, value, codec, isVersioned, local)
     }
 
-    /// Of a cache that takes keys and values as bytes, whatever they mean to others.
+    /// The types of a cache that treats its keys and values as plain bytes.
     package static let untyped = CacheTypes(key: "bytes", value: "bytes", codec: "none", isVersioned: false, local: [])
 
-    /// Of a cache that only other peers have registered.
+    /// Returns the types of a cache that only other peers have registered.
     package static func hosted(fingerprint: UInt32, isVersioned: Bool) -> CacheTypes {
         var types = CacheTypes(key: "bytes", value: "bytes", codec: "of other peers", isVersioned: isVersioned, local: [])
         types.hostedFingerprint = fingerprint

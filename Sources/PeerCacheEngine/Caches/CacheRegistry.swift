@@ -1,17 +1,17 @@
 /// The caches of a peer, by name and by their index in the store.
 package final class CacheRegistry: Sendable {
     private struct State {
-        /// Those that could be made, in the order of their registration.
+        /// The valid caches, in the order of their registration.
         var all: [UntypedCache] = []
-        /// The same by their place in the store: looked up, never iterated.
+        /// The valid caches by their index in the store.
         var byIndex: [CacheIndex: UntypedCache] = [:]
-        /// Also those that could not be made.
+        /// Includes the caches whose registration has failed.
         var byName: [String: UntypedCache] = [:]
         /// By the public hash of the name, for requests that bring the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
-        /// What was wrong with the first one that could not be made.
+        /// The error of the first registration that has failed.
         var problem: (any Error)?
-        /// Those that may still be used: of a `CachePeer` that is gone, or registered anew since.
+        /// Caches that may still be in use although they have been replaced or their peer has been released.
         var released: [ReleasedCache] = []
 
         mutating func release(_ caches: [UntypedCache]) {

@@ -7,7 +7,7 @@ package protocol Consistency: Sendable {
     func readHeld(_ key: HashedKey) async throws -> Found?
     /// An expired value that any holder has, for a loader that failed while the owner did not answer.
     func expired(_ key: HashedKey) async -> Found?
-    /// What is known of each of the keys; those that are left open are to be read alone.
+    /// Reads many keys at once. A key whose answer is `open` has to be read separately.
     func readMany(_ keys: KeyList) async throws -> [ManyAnswer]
     func write(_ content: Content, to key: HashedKey) async throws -> Written
     /// Changes what is held of a key, without loading. `decide` runs again if another write came first.
