@@ -56,7 +56,7 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
                     positions[group] = position
                     notices.append(Notice(replica: replica, cache: cache))
                 }
-                withUnsafeBytes(of: UInt32(word >> 32).littleEndian) { notices[position].hashes.append(contentsOf: $0) }
+                notices[position].hashes.append(littleEndian: UInt32(word >> 32))
             }
         }
         return notices

@@ -42,11 +42,10 @@ extension SlotReport {
     /// The format is described at `ClaimAnswer.report` in `peer.proto`.
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
-        func append(_ value: some FixedWidthInteger) { withUnsafeBytes(of: value.littleEndian) { bytes.append(contentsOf: $0) } }
-        append(origin)
-        append(UInt16(copies.count))
+        bytes.append(littleEndian: origin)
+        bytes.append(littleEndian: UInt16(copies.count))
         for copy in copies {
-            for clock in [copy.origin, copy.term, copy.previousTerm] { append(clock) }
+            for clock in [copy.origin, copy.term, copy.previousTerm] { bytes.append(littleEndian: clock) }
             let flags = [
                 copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica, copy.isDormant,
                 copy.isCatchingUp,
@@ -55,7 +54,7 @@ extension SlotReport {
         }
         var slot = 0
         while slot < positions.count {
-            if positions[slot] != 0 { append(UInt32(slot) | UInt32(positions[slot]) << 16) }
+            if positions[slot] != 0 { bytes.append(littleEndian: UInt32(slot) | UInt32(positions[slot]) << 16) }
             slot += 1
         }
         return bytes

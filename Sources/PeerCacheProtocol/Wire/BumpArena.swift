@@ -1,6 +1,7 @@
 internal import CProtobufC
 
-/// Memory for the structs of one decoded frame: taken by bumping an offset, given back all at once.
+/// Memory for the structs of one decoded frame, or of one message that is being encoded. It is taken by bumping an offset, and given back
+/// all at once.
 ///
 /// protobuf-c turns a mebibyte of hostile wire bytes into 84 MiB of structs, so the total has a hard cap; an allocation
 /// above it fails and the frame is refused. The first block is kept between frames, so that ordinary frames allocate nothing.
@@ -92,5 +93,38 @@ package final class BumpArena {
         }
         defer { state.pointee.offset += rounded }
         return state.pointee.current + state.pointee.offset
+    }
+}
+
+// MARK: Encoding
+
+extension BumpArena {
+    /// Calls `body` with an arena that has no cap. The copies that `body` makes in it are valid until it returns.
+    static func withTemporary<Result>(_ body: (BumpArena) -> Result) -> Result {
+        let arena = BumpArena()
+        arena.reset(cap: .max)
+        return withExtendedLifetime(arena, body)
+    }
+
+    /// Copies the elements of a repeated field, and returns the count and the address that protobuf-c expects.
+    func repeated<Element: BitwiseCopyable>(_ elements: some Collection<Element>) -> (Int, UnsafeMutablePointer<Element>?) {
+        let count = elements.count
+        guard count > 0 else { return (0, nil) }
+        guard let memory = Self.allocate(state, count * MemoryLayout<Element>.stride) else { preconditionFailure("The arena has a cap") }
+        let copy = UnsafeMutableBufferPointer(start: memory.bindMemory(to: Element.self, capacity: count), count: count)
+        _ = copy.initialize(fromContentsOf: elements)
+        return (count, copy.baseAddress)
+    }
+
+    /// Copies the elements of a repeated field of messages, which protobuf-c expects as an array of pointers.
+    func messages<Message: BitwiseCopyable>(_ messages: [Message]) -> (Int, UnsafeMutablePointer<UnsafeMutablePointer<Message>?>?) {
+        let (count, start) = repeated(messages)
+        return repeated((0..<count).lazy.map { start?.advanced(by: $0) })
+    }
+
+    /// Copies the content of a `bytes` field.
+    func data(_ bytes: some Collection<UInt8>) -> ProtobufCBinaryData {
+        let (count, start) = repeated(bytes)
+        return ProtobufCBinaryData(len: count, data: start)
     }
 }

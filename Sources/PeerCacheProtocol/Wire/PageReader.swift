@@ -41,17 +41,16 @@ package enum PageReader {
             }
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
             try floors(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
-            for pointer in WireDecoder.elements(message.buckets, message.n_buckets) {
-                let raw = pointer.pointee
+            for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
                 var bucket = Bucket(index: index, floor: Stamp(clock: raw.floor_clock, origin: raw.floor_origin), entries: [])
                 bucket.watermarks = watermarks
                 bucket.entries.reserveCapacity(raw.n_entries)
                 for entry in WireDecoder.elements(raw.entries, raw.n_entries) {
-                    bucket.entries.append(try Self.entry(entry.pointee, caches: names.count))
+                    bucket.entries.append(try Self.entry(entry, caches: names.count))
                 }
                 for floor in WireDecoder.elements(raw.gathered, raw.n_gathered) {
-                    let entry = try Self.entry(floor.pointee, caches: names.count)
+                    let entry = try Self.entry(floor, caches: names.count)
                     bucket.gathered.append((entry.cache, entry.stamp))
                 }
                 body(bucket, names)
@@ -106,11 +105,9 @@ package enum PageReader {
         _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__Ownership>?>?, _ count: Int
     ) throws(WireError) -> [SlotsSince] {
         guard count <= SlotsSince.countMax else { throw .tooManyItems }
-        var times: [SlotsSince] = []
-        for pointer in WireDecoder.elements(pointers, count) {
-            times.append(SlotsSince(since: pointer.pointee.since, slots: try slots(pointer.pointee.slots)))
+        return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
+            SlotsSince(since: raw.since, slots: try slots(raw.slots))
         }
-        return times
     }
 
     static func floors(
@@ -118,10 +115,9 @@ package enum PageReader {
         _ body: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) {
         guard count <= WireLimits.itemsMax else { throw .tooManyItems }
-        for pointer in WireDecoder.elements(pointers, count) {
-            guard pointer.pointee.cache.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
-            body(
-                UnsafeRawBufferPointer(pointer.pointee.cache), Stamp(clock: pointer.pointee.clock, origin: pointer.pointee.origin))
+        for raw in WireDecoder.elements(pointers, count) {
+            guard raw.cache.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
+            body(UnsafeRawBufferPointer(raw.cache), Stamp(clock: raw.clock, origin: raw.origin))
         }
     }
 
@@ -157,18 +153,15 @@ package enum PageReader {
             guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words, message.n_floor_clocks == count,
                 message.n_floor_origins == count
             else { throw .tooManyItems }
-            var summaries: [BucketSummary] = []
-            for position in 0..<count {
+            return try (0..<count).map { position throws(WireError) in
                 guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
                 let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
-                summaries.append(
-                    BucketSummary(
-                        index: index, floor: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
-                        digest: BucketDigest(
-                            newestUnit: words[BucketDigest.units + 1], cells: Array(words.prefix(BucketDigest.units)),
-                            older: words[BucketDigest.units])))
+                return BucketSummary(
+                    index: index, floor: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
+                    digest: BucketDigest(
+                        newestUnit: words[BucketDigest.units + 1], cells: Array(words.prefix(BucketDigest.units)),
+                        older: words[BucketDigest.units]))
             }
-            return summaries
         }
     }
 

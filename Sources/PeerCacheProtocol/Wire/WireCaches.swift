@@ -34,37 +34,30 @@ package enum WireCaches {
     package static let countMax = 512
 
     package static func bytes(_ caches: some Sequence<WireCache>) -> [UInt8] {
-        var bytes: [UInt8] = []
-        for cache in caches {
-            cache.name.withUnsafeBytes { name in
-                var message = empty(peercache__cache__init)
-                (message.name, message.type) = (.init(name), cache.type)
-                (message.copies, message.acked_by) = (UInt32(clamping: cache.copies), UInt32(clamping: cache.ackedBy))
-                (message.near_ms, message.stale_ms) = (cache.nearMilliseconds, cache.staleMilliseconds)
-                (message.versioned, message.relayed) = (cache.isVersioned ? 1 : 0, cache.isRelayed ? 1 : 0)
-                cache.replaces.withUnsafeBytes { replaces in
-                    message.replaces = .init(replaces)
-                    WireEncoder.pack(&message, field: 1) { bytes.append($0, $1) }
-                }
-            }
+        PageWriter.packed(peercache__caches__init) { message, arena in
+            (message.n_caches, message.caches) = arena.messages(caches.map { encode($0, arena) })
         }
-        return bytes
+    }
+
+    private static func encode(_ cache: WireCache, _ arena: BumpArena) -> Peercache__Cache {
+        var message = empty(peercache__cache__init)
+        (message.name, message.type, message.replaces) = (arena.data(cache.name), cache.type, arena.data(cache.replaces))
+        (message.copies, message.acked_by) = (UInt32(clamping: cache.copies), UInt32(clamping: cache.ackedBy))
+        (message.near_ms, message.stale_ms) = (cache.nearMilliseconds, cache.staleMilliseconds)
+        (message.versioned, message.relayed) = (cache.isVersioned ? 1 : 0, cache.isRelayed ? 1 : 0)
+        return message
     }
 
     package static func read(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [WireCache] {
         try PageReader.unpack(bytes, peercache__caches__init) { message throws(WireError) in
             guard message.n_caches <= countMax else { throw .tooManyItems }
-            var caches: [WireCache] = []
-            for pointer in WireDecoder.elements(message.caches, message.n_caches) {
-                let raw = pointer.pointee
+            return try WireDecoder.elements(message.caches, message.n_caches).map { raw throws(WireError) in
                 guard max(raw.name.len, raw.replaces.len) <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
-                caches.append(
-                    WireCache(
-                        name: Array(UnsafeRawBufferPointer(raw.name)), type: raw.type, copies: Int(raw.copies), ackedBy: Int(raw.acked_by),
-                        nearMilliseconds: raw.near_ms, staleMilliseconds: raw.stale_ms, isVersioned: raw.versioned != 0,
-                        isRelayed: raw.relayed != 0, replaces: Array(UnsafeRawBufferPointer(raw.replaces))))
+                return WireCache(
+                    name: Array(UnsafeRawBufferPointer(raw.name)), type: raw.type, copies: Int(raw.copies), ackedBy: Int(raw.acked_by),
+                    nearMilliseconds: raw.near_ms, staleMilliseconds: raw.stale_ms, isVersioned: raw.versioned != 0,
+                    isRelayed: raw.relayed != 0, replaces: Array(UnsafeRawBufferPointer(raw.replaces)))
             }
-            return caches
         }
     }
 }

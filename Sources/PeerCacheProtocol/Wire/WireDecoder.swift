@@ -43,27 +43,21 @@ package final class WireDecoder {
 
         if let hello = message.hello { body(.hello(try Self.hello(hello.pointee))) }
         for gossip in Self.elements(message.gossip, message.n_gossip) {
-            if let gossip = try Self.gossip(gossip.pointee) { body(.gossip(gossip)) }
+            if let gossip = try Self.gossip(gossip) { body(.gossip(gossip)) }
         }
         for invalidation in Self.elements(message.invalidations, message.n_invalidations) {
-            body(.invalidation(Self.invalidation(invalidation.pointee)))
+            body(.invalidation(Self.invalidation(invalidation)))
         }
         for request in Self.elements(message.requests, message.n_requests) {
-            let decoded = try Self.request(request.pointee)
-            if request.pointee.legacy_tags.len == 0 { body(decoded) } else { try Self.deliver(decoded, request.pointee.legacy_tags, body) }
+            let decoded = try Self.request(request)
+            if request.legacy_tags.len == 0 { body(decoded) } else { try Self.deliver(decoded, request.legacy_tags, body) }
         }
         for response in Self.elements(message.responses, message.n_responses) {
-            let decoded = WireMessage.response(try Self.response(response.pointee))
-            if response.pointee.legacy_tags.len == 0 {
-                body(decoded)
-            } else {
-                try Self.deliver(decoded, response.pointee.legacy_tags, body)
-            }
+            let decoded = WireMessage.response(try Self.response(response))
+            if response.legacy_tags.len == 0 { body(decoded) } else { try Self.deliver(decoded, response.legacy_tags, body) }
         }
         for chunk in Self.elements(message.chunks, message.n_chunks) {
-            body(
-                .chunk(
-                    id: chunk.pointee.id, isResponse: chunk.pointee.response != 0, bytes: UnsafeRawBufferPointer(chunk.pointee.bytes)))
+            body(.chunk(id: chunk.id, isResponse: chunk.response != 0, bytes: UnsafeRawBufferPointer(chunk.bytes)))
         }
         for count in UnsafeBufferPointer(start: message.chunks_taken, count: message.n_chunks_taken) {
             body(.taken(chunks: Int(count)))
@@ -182,7 +176,7 @@ package final class WireDecoder {
     /// The structs a repeated field points at. protobuf-c leaves no nil among them.
     static func elements<Struct>(
         _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Struct>?>?, _ count: Int
-    ) -> some Sequence<UnsafeMutablePointer<Struct>> {
-        UnsafeBufferPointer(start: pointers, count: count).lazy.compactMap { $0 }
+    ) -> some Collection<Struct> {
+        UnsafeBufferPointer(start: pointers, count: count).lazy.map { $0!.pointee }
     }
 }

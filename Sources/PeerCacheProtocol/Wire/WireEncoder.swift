@@ -92,12 +92,11 @@ package enum WireEncoder {
         message.slots = hello.settings.slots
         message.buckets_per_slot = hello.settings.bucketsPerSlot
         message.clock_weight = UInt32(clamping: hello.clockWeight + 1)
-        let storage = MemberBytes(Member(hello.record, status: .alive))
-        withPointers(to: [storage.message]) { pointers in
-            message.member = pointers[0]
+        BumpArena.withTemporary { arena in
+            let member = Peercache__Member(MemberClaim(Member(hello.record, status: .alive), withRecord: true), in: arena)
+            (_, message.member) = arena.repeated([member])
             pack(&message, field: 6, append)
         }
-        withExtendedLifetime(storage) {}
     }
 
     package static func goodbye(_ goodbye: Goodbye, append: Append) { varint(field: 7, UInt64(goodbye.rawValue) + 1, append) }
@@ -160,17 +159,6 @@ package enum WireEncoder {
             offset += 1
         }
         destination.storeBytes(of: UInt8(truncatingIfNeeded: value), toByteOffset: offset, as: UInt8.self)
-    }
-
-    /// protobuf-c wants an array of pointers to structs; they are valid during the call.
-    static func withPointers<Struct>(
-        to structs: [Struct], _ body: (UnsafeMutableBufferPointer<UnsafeMutablePointer<Struct>?>) -> Void
-    ) {
-        var structs = structs
-        structs.withUnsafeMutableBufferPointer { buffer in
-            var pointers: [UnsafeMutablePointer<Struct>?] = buffer.indices.map { index in buffer.baseAddress.map { $0 + index } }
-            pointers.withUnsafeMutableBufferPointer { body($0) }
-        }
     }
 }
 

@@ -23,17 +23,17 @@ extension WireEncoder {
             pack(&message, field: 5, append)
         case .digest(let digest):
             (message.kind, message.digest, message.cutoff) = (9, digest.low, digest.cutoff)
-            pack(&message, words: [digest.high], states: [], append)
+            pack(&message, words: [digest.high], append)
         case .ranges(let cutoff, let sums):
             (message.kind, message.cutoff) = (10, cutoff)
-            pack(&message, words: sums, states: [], append)
+            pack(&message, words: sums, append)
         case .summary(let summary): pack(&message, summary, append)
         case .fetch(let ids):
             message.kind = 12
-            pack(&message, words: ids.flatMap { [$0.high, $0.low] }, states: [], append)
+            pack(&message, words: ids.flatMap { [$0.high, $0.low] }, append)
         case .sync(let members):
             message.kind = 2
-            pack(&message, members.map { MemberBytes($0) }, append)
+            pack(&message, members: members.map { MemberClaim($0, withRecord: true) }, append)
         case .unreachable(let address):
             (message.kind, message.port) = (13, UInt32(address.port))
             var host = address.host
@@ -50,40 +50,25 @@ extension WireEncoder {
     ) {
         (message.kind, message.sequence, message.digest) = (kind, sequence, placement)
         if claims.isEmpty { return pack(&message, field: 5, append) }
-        pack(&message, claims.map { MemberBytes($0) }, append)
-    }
-
-    /// The strings stay alive in `storage` while the C structs point at them.
-    private static func pack(_ message: inout Peercache__Gossip, _ storage: [MemberBytes], _ append: Append) {
-        withPointers(to: storage.map(\.message)) { pointers in
-            message.n_members = pointers.count
-            message.members = pointers.baseAddress
-            pack(&message, field: 5, append)
-        }
-        withExtendedLifetime(storage) {}
+        pack(&message, members: claims, append)
     }
 
     private static func pack(_ message: inout Peercache__Gossip, _ summary: TableSummary, _ append: Append) {
         (message.kind, message.cutoff, message.wants_reply) = (11, summary.cutoff, summary.isComplete ? 1 : 0)
         (message.id_high, message.id_low) = (summary.from.high, summary.from.low)
-        var words = [summary.through.high, summary.through.low]
-        words.reserveCapacity(2 + 2 * summary.entries.count)
-        for entry in summary.entries {
-            words.append(entry.id.high)
-            words.append(entry.id.low)
-        }
+        let words = ([summary.through] + summary.entries.map(\.id)).flatMap { [$0.high, $0.low] }
         let states = summary.entries.map { UInt64($0.incarnation) << 3 | UInt64($0.status.rawValue) }
         pack(&message, words: words, states: states, append)
     }
 
-    private static func pack(_ message: inout Peercache__Gossip, words: [UInt64], states: [UInt64], _ append: Append) {
-        var words = words, states = states
-        words.withUnsafeMutableBufferPointer { words in
-            states.withUnsafeMutableBufferPointer { states in
-                (message.n_words, message.words) = (words.count, words.baseAddress)
-                (message.n_states, message.states) = (states.count, states.baseAddress)
-                pack(&message, field: 5, append)
-            }
+    private static func pack(
+        _ message: inout Peercache__Gossip, members: [MemberClaim] = [], words: [UInt64] = [], states: [UInt64] = [], _ append: Append
+    ) {
+        BumpArena.withTemporary { arena in
+            (message.n_members, message.members) = arena.messages(members.map { Peercache__Member($0, in: arena) })
+            (message.n_words, message.words) = arena.repeated(words)
+            (message.n_states, message.states) = arena.repeated(states)
+            pack(&message, field: 5, append)
         }
     }
 }
@@ -95,11 +80,7 @@ extension WireDecoder {
         guard message.n_members <= WireLimits.membersMax, message.n_words <= 2 * WireLimits.membersMax + 2 else { throw .tooManyItems }
         let words = UnsafeBufferPointer(start: message.words, count: message.n_words)
         switch message.kind {
-        case 2:
-            var members: [Member] = []
-            members.reserveCapacity(message.n_members)
-            for pointer in elements(message.members, message.n_members) { members.append(try Member(pointer.pointee)) }
-            return .sync(members)
+        case 2: return .sync(try elements(message.members, message.n_members).map { raw throws(WireError) in try Member(raw) })
         case 3: return .ping(sequence: message.sequence, placement: message.digest, claims: try claims(message))
         case 4: return .ack(sequence: message.sequence, placement: message.digest, claims: try claims(message))
         case 5: return .nack(sequence: message.sequence, claims: try claims(message))
@@ -128,21 +109,12 @@ extension WireDecoder {
     }
 
     private static func claims(_ message: Peercache__Gossip) throws(WireError) -> [MemberClaim] {
-        if message.n_members == 0 { return [] }
-        var claims: [MemberClaim] = []
-        claims.reserveCapacity(message.n_members)
-        for pointer in elements(message.members, message.n_members) { claims.append(try MemberClaim(pointer.pointee)) }
-        return claims
+        try elements(message.members, message.n_members).map { raw throws(WireError) in try MemberClaim(raw) }
     }
 
     private static func ids(_ words: Slice<UnsafeBufferPointer<UInt64>>) throws(WireError) -> [PeerID] {
         guard words.count.isMultiple(of: 2) else { throw .badMember }
-        var ids: [PeerID] = []
-        ids.reserveCapacity(words.count / 2)
-        for index in stride(from: words.startIndex, to: words.endIndex, by: 2) {
-            ids.append(PeerID(high: words[index], low: words[index + 1]))
-        }
-        return ids
+        return stride(from: words.startIndex, to: words.endIndex, by: 2).map { PeerID(high: words[$0], low: words[$0 + 1]) }
     }
 
     private static func summary(

@@ -23,12 +23,8 @@ package struct WireListing: Hashable, Sendable {
     }
 
     package var bytes: [UInt8] {
-        slots.bytes.withUnsafeBytes { slots in
-            keys.withUnsafeBytes { keys in
-                var message = empty(peercache__listing__init)
-                (message.next, message.slots, message.keys) = (UInt32(clamping: next), .init(slots), .init(keys))
-                return PageWriter.packed(&message)
-            }
+        PageWriter.packed(peercache__listing__init) { message, arena in
+            (message.next, message.slots, message.keys) = (UInt32(clamping: next), arena.data(slots.bytes), arena.data(keys))
         }
     }
 }

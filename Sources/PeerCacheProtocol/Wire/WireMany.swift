@@ -32,9 +32,7 @@ package struct WireKeys: Sequence {
 
     package struct Iterator: IteratorProtocol {
         fileprivate let bytes: UnsafeRawBufferPointer
-        private var position = 0
-
-        fileprivate init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+        fileprivate var position = 0
 
         package mutating func next() -> UnsafeRawBufferPointer? { WireKeys.cut(bytes, at: &position) }
     }
@@ -66,7 +64,7 @@ package struct WirePairs: Sequence, IteratorProtocol {
 
     package static func append(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, to bytes: inout [UInt8]) {
         WireKeys.append(key, to: &bytes)
-        Swift.withUnsafeBytes(of: UInt32(truncatingIfNeeded: value.count).littleEndian) { bytes.append(contentsOf: $0) }
+        bytes.append(littleEndian: UInt32(truncatingIfNeeded: value.count))
         bytes.append(contentsOf: value)
     }
 }
@@ -137,19 +135,19 @@ package struct WireItems: Sequence, IteratorProtocol {
     // MARK: Writing
 
     /// Appends the item of a key that has no value.
-    package static func append(absent index: Int, to bytes: inout [UInt8]) { append(head(index, .absent, 0), to: &bytes) }
+    package static func append(absent index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .absent, 0)) }
 
     /// Appends the item of a key that is not held, in a cache without a loader.
-    package static func append(unloaded index: Int, to bytes: inout [UInt8]) { append(head(index, .unloaded, 0), to: &bytes) }
+    package static func append(unloaded index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .unloaded, 0)) }
 
     package static func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ life: WireItem.Life?, to bytes: inout [UInt8]) {
-        append(head(index, life.map { $0.tags.isEmpty ? .valueWithLife : .valueWithTags } ?? .value, value.count), to: &bytes)
+        bytes.append(littleEndian: head(index, life.map { $0.tags.isEmpty ? .valueWithLife : .valueWithTags } ?? .value, value.count))
         if let life {
-            append(WireEncoder.encoded(life.ttlMilliseconds), to: &bytes)
-            append(life.stamp.clock, to: &bytes)
-            append(life.stamp.origin, to: &bytes)
+            bytes.append(littleEndian: WireEncoder.encoded(life.ttlMilliseconds))
+            bytes.append(littleEndian: life.stamp.clock)
+            bytes.append(littleEndian: life.stamp.origin)
             if !life.tags.isEmpty {
-                append(UInt16(truncatingIfNeeded: life.tags.bytes.count), to: &bytes)
+                bytes.append(littleEndian: UInt16(truncatingIfNeeded: life.tags.bytes.count))
                 bytes += life.tags.bytes
             }
         }
@@ -158,9 +156,5 @@ package struct WireItems: Sequence, IteratorProtocol {
 
     private static func head(_ index: Int, _ kind: Kind, _ count: Int) -> UInt64 {
         UInt64(UInt16(truncatingIfNeeded: index)) | UInt64(kind.rawValue) << 16 | UInt64(UInt32(truncatingIfNeeded: count)) << 32
-    }
-
-    private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
-        withUnsafeBytes(of: number.littleEndian) { bytes.append(contentsOf: $0) }
     }
 }

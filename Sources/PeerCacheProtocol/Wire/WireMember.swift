@@ -3,50 +3,27 @@ internal import CProtobufC
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// A member's strings as bytes at stable addresses, and the C struct that points at them. Lives as long as the struct is used.
-final class MemberBytes {
-    private let block: UnsafeMutableRawBufferPointer
-    private(set) var message = Peercache__Member()
-
-    convenience init(_ member: Member) { self.init(MemberClaim(member, withRecord: true)) }
-
-    /// Without a record: no strings and no numbers of one.
-    init(_ claim: MemberClaim) {
-        var record = claim.record ?? MemberRecord(id: claim.id, address: PeerAddress(host: "", port: 0))
-        if claim.record == nil { (record.weight, record.versionLow, record.versionHigh) = (0, 0, 0) }
-        let fields = [
-            Array(record.address.host.utf8), Array(record.name.utf8), Array(record.zone.utf8), Array(record.region.utf8), record.metadata,
-        ]
-        block = .allocate(byteCount: max(1, fields.reduce(0) { $0 + $1.count }), alignment: 1)
-        peercache__member__init(&message)
-        var offset = 0
-        let placed = fields.map { field in
-            let part = UnsafeMutableRawBufferPointer(rebasing: block[offset..<offset + field.count])
-            part.copyBytes(from: field)
-            offset += field.count
-            return ProtobufCBinaryData(UnsafeRawBufferPointer(part))
-        }
-        message.host = placed[0]
-        message.name = placed[1]
-        message.zone = placed[2]
-        message.region = placed[3]
-        message.metadata = placed[4]
-        message.id_high = record.id.high
-        message.id_low = record.id.low
-        message.incarnation = claim.incarnation
-        message.status = UInt32(claim.status.rawValue)
-        message.port = UInt32(record.address.port)
-        message.weight = UInt32(record.weight)
-        message.version_low = UInt32(record.versionLow)
-        message.version_high = UInt32(record.versionHigh)
-        message.hlc = claim.content
-        message.started = record.started
-        message.cause = claim.cause.map { UInt32($0.rawValue) + 1 } ?? 0
-        message.since = claim.since
-        message.accuser = claim.accuser
+extension Peercache__Member {
+    /// Creates the message for a claim, with its strings in the arena. A claim without a record leaves the record's fields empty.
+    init(_ claim: MemberClaim, in arena: BumpArena) {
+        self = empty(peercache__member__init)
+        (id_high, id_low) = (claim.id.high, claim.id.low)
+        incarnation = claim.incarnation
+        status = UInt32(claim.status.rawValue)
+        hlc = claim.content
+        cause = claim.cause.map { UInt32($0.rawValue) + 1 } ?? 0
+        since = claim.since
+        accuser = claim.accuser
+        guard let record = claim.record else { return }
+        (host, port) = (arena.data(record.address.host.utf8), UInt32(record.address.port))
+        name = arena.data(record.name.utf8)
+        zone = arena.data(record.zone.utf8)
+        region = arena.data(record.region.utf8)
+        metadata = arena.data(record.metadata)
+        weight = UInt32(record.weight)
+        (version_low, version_high) = (UInt32(record.versionLow), UInt32(record.versionHigh))
+        started = record.started
     }
-
-    deinit { block.deallocate() }
 }
 
 extension Member {

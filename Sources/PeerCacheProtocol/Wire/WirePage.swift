@@ -48,34 +48,23 @@ package struct PageBuilder: ~Copyable {
     /// Longer values are deferred.
     package static let valueBytesMax = 16 * 1024
 
-    private struct Piece {
-        var cache: UInt32
-        var keyStart: Int
-        var keyBytes: Int
-        var tagBytes: Int
-        /// The length of the legacy tags, which follow the value; nil if the tags have no legacy form.
-        var legacyTagBytes: Int?
-        var valueBytes: Int
-        var stamp: Stamp
-        var ttlMilliseconds: UInt64?
-        var kind: WireEntry.Kind
-    }
-
     private(set) var bytes: [UInt8] = []
     private(set) var hasWatermarks = false
     private var entryCount = 0
     private var names: [[UInt8]] = []
     private var indices: [UInt16: UInt32] = [:]
-    private var pieces: [Piece] = []
-    private var storage: [UInt8] = []
+    /// The entries of the current bucket. They point into ``arena``, where they take ``entryBytes``.
+    private var entries: [Peercache__Entry] = []
+    private var entryBytes = 0
+    private let arena = BumpArena()
 
-    package init() {}
+    package init() { arena.reset(cap: .max) }
 
     package var isFull: Bool { bytes.count >= Self.bytesTarget || entryCount >= Self.entriesTarget }
 
     /// Bytes of a value that still go into the page.
     package var valueBytesMax: Int {
-        bytes.count + storage.count >= Self.bytesTarget ? 0 : Self.valueBytesMax
+        bytes.count + entryBytes >= Self.bytesTarget ? 0 : Self.valueBytesMax
     }
 
     /// Adds an entry of the bucket at hand. `name` is called once for each cache.
@@ -83,32 +72,35 @@ package struct PageBuilder: ~Copyable {
     package mutating func add(
         _ cache: CacheIndex, _ key: UnsafeRawBufferPointer, _ content: UnsafeRawBufferPointer?, _ info: EntryInfo, name: () -> [UInt8]
     ) {
-        let index = index(of: cache, name: name), start = storage.count
-        storage.append(contentsOf: key)
+        var entry = makeEntry(cache, info.stamp, name: name)
+        let kind: WireEntry.Kind = info.isTombstone ? .tombstone : content == nil ? .deferred : .value
+        (entry.key, entry.kind, entry.ttl_ms) = (arena.data(key), kind.rawValue, WireEncoder.encoded(info.ttlMilliseconds))
         if info.isAbsence {
-            storage.append(contentsOf: WireAbsence.value)
-        } else if let content {
-            storage.append(contentsOf: content)
+            entry.value = arena.data(WireAbsence.value)
+        } else if let (tags, value) = content.map(info.split) {
+            (entry.tags, entry.value) = (arena.data(tags), arena.data(value))
+            if let legacyTags = tags.isEmpty ? [] : LegacyTags.encode(tags) {
+                entry.legacy_tags = arena.data(legacyTags)
+            } else {
+                // A legacy peer must read this entry as a removal.
+                (entry.hidden_value, entry.value, entry.kind) = (entry.value, ProtobufCBinaryData(), WireEntry.Kind.tombstone.rawValue)
+            }
         } else if info.sourceVersion > 0 {
-            withUnsafeBytes(of: info.sourceVersion.bigEndian) { storage.append(contentsOf: $0) }
+            entry.value = withUnsafeBytes(of: info.sourceVersion.bigEndian) { arena.data($0) }
         }
-        let tagBytes = content == nil ? 0 : info.tagBytes, valueBytes = storage.count - start - key.count - tagBytes
-        var legacyTags: [UInt8]? = []
-        if tagBytes > 0, let content { legacyTags = LegacyTags.encode(info.split(content).tags) }
-        if let legacyTags { storage += legacyTags }
-        pieces.append(
-            Piece(
-                cache: index, keyStart: start, keyBytes: key.count, tagBytes: tagBytes, legacyTagBytes: legacyTags?.count,
-                valueBytes: valueBytes, stamp: info.stamp, ttlMilliseconds: info.ttlMilliseconds,
-                kind: info.isTombstone ? .tombstone : content == nil ? .deferred : .value))
+        entryBytes += entry.key.len + entry.tags.len + entry.legacy_tags.len + entry.value.len + entry.hidden_value.len
+        entries.append(entry)
     }
 
-    private mutating func index(of cache: CacheIndex, name: () -> [UInt8]) -> UInt32 {
-        if let known = indices[cache.value] { return known }
-        let index = UInt32(names.count)
-        indices[cache.value] = index
-        names.append(name())
-        return index
+    private mutating func makeEntry(_ cache: CacheIndex, _ stamp: Stamp, name: () -> [UInt8]) -> Peercache__Entry {
+        var entry = empty(peercache__entry__init)
+        (entry.stamp_clock, entry.stamp_origin) = (stamp.clock, stamp.origin)
+        entry.cache = indices[cache.value] ?? UInt32(names.count)
+        if entry.cache == names.count {
+            indices[cache.value] = entry.cache
+            names.append(name())
+        }
+        return entry
     }
 
     /// Ends the bucket at hand. One that holds nothing and never dropped anything is left out.
@@ -116,53 +108,19 @@ package struct PageBuilder: ~Copyable {
     package mutating func end(
         _ bucket: BucketIndex, floor: Stamp, gathered: [(cache: CacheIndex, floor: Stamp)] = [], name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
-        guard !pieces.isEmpty || floor > .zero else { return }
+        guard !entries.isEmpty || floor > .zero else { return }
         hasWatermarks = hasWatermarks || floor > .zero
-        let floors = gathered.map { cache, floor in
-            var message = empty(peercache__entry__init)
-            message.cache = index(of: cache) { name(cache) }
-            (message.stamp_clock, message.stamp_origin) = (floor.clock, floor.origin)
-            return message
-        }
+        let floors = gathered.map { cache, floor in makeEntry(cache, floor) { name(cache) } }
         var message = empty(peercache__bucket__init)
         message.index = UInt32(bucket.index)
         (message.floor_clock, message.floor_origin) = (floor.clock, floor.origin)
-        let pieces = pieces
-        let packed = storage.withUnsafeBytes { storage in
-            let entries = pieces.map { piece in
-                var entry = empty(peercache__entry__init)
-                entry.cache = piece.cache
-                let tags = piece.keyStart + piece.keyBytes, start = tags + piece.tagBytes
-                entry.key = .init(UnsafeRawBufferPointer(rebasing: storage[piece.keyStart..<tags]))
-                entry.tags = .init(UnsafeRawBufferPointer(rebasing: storage[tags..<start]))
-                entry.value = .init(UnsafeRawBufferPointer(rebasing: storage[start..<start + piece.valueBytes]))
-                (entry.stamp_clock, entry.stamp_origin) = (piece.stamp.clock, piece.stamp.origin)
-                entry.ttl_ms = WireEncoder.encoded(piece.ttlMilliseconds)
-                entry.kind = piece.kind.rawValue
-                if let count = piece.legacyTagBytes {
-                    entry.legacy_tags = .init(UnsafeRawBufferPointer(rebasing: storage[(start + piece.valueBytes)...].prefix(count)))
-                } else {
-                    // A legacy peer must read this entry as a removal.
-                    (entry.hidden_value, entry.value, entry.kind) = (entry.value, ProtobufCBinaryData(), WireEntry.Kind.tombstone.rawValue)
-                }
-                return entry
-            }
-            var packed: [UInt8] = []
-            WireEncoder.withPointers(to: entries) { pointers in
-                message.n_entries = pointers.count
-                message.entries = pointers.baseAddress
-                WireEncoder.withPointers(to: floors) { pointers in
-                    message.n_gathered = pointers.count
-                    message.gathered = pointers.baseAddress
-                    WireEncoder.pack(&message, field: 2) { packed.append($0, $1) }
-                }
-            }
-            return packed
-        }
-        bytes += packed
-        entryCount += pieces.count + floors.count
-        self.pieces.removeAll(keepingCapacity: true)
-        storage.removeAll(keepingCapacity: true)
+        (message.n_entries, message.entries) = arena.messages(entries)
+        (message.n_gathered, message.gathered) = arena.messages(floors)
+        WireEncoder.pack(&message, field: 2) { bytes.append($0, $1) }
+        entryCount += entries.count + floors.count
+        entries.removeAll(keepingCapacity: true)
+        entryBytes = 0
+        arena.reset(cap: .max)
     }
 
     /// The page as the value of an answer.
@@ -171,29 +129,23 @@ package struct PageBuilder: ~Copyable {
     ///   - next: bucket of the first unfinished one.
     ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], floor: Stamp)] = []) -> [UInt8] {
-        PageWriter.append(watermarks, field: 5, to: &bytes)
-        var page = empty(peercache__page__init)
-        (page.slots, page.next) = (UInt32(slots), UInt32(next))
         // The names and numbers are a message of their own: concatenated with the buckets they are the page.
-        let flat = names.flatMap { $0 }
-        let head = flat.withUnsafeBytes { flat in
-            var start = 0
-            var data = names.map { name in
-                defer { start += name.count }
-                return ProtobufCBinaryData(UnsafeRawBufferPointer(rebasing: flat[start..<start + name.count]))
-            }
-            return data.withUnsafeMutableBufferPointer { data in
-                (page.n_caches, page.caches) = (data.count, data.baseAddress)
-                return PageWriter.packed(&page)
-            }
+        let head = PageWriter.packed(peercache__page__init) { [names] page, arena in
+            (page.slots, page.next) = (UInt32(slots), UInt32(next))
+            (page.n_caches, page.caches) = arena.repeated(names.map { arena.data($0) })
+            (page.n_watermarks, page.watermarks) = arena.messages(PageWriter.cacheFloors(watermarks, arena))
         }
         return head + bytes
     }
 }
 
 extension [UInt8] {
+    mutating func append(littleEndian number: some FixedWidthInteger) {
+        Swift.withUnsafeBytes(of: number.littleEndian) { append(contentsOf: $0) }
+    }
+
     mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
-        if count == 0 { return }
+        if count == 0 { return }  // Writing the length of the storage that all empty arrays share counts as a race.
         self += [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
             if let base = buffer.baseAddress { write(UnsafeMutableRawPointer(base)) }
             initialized = count

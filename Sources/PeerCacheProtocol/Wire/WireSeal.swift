@@ -5,64 +5,36 @@ package import PeerCacheStore
 
 extension PageWriter {
     package static func seal(_ seal: Seal, _ scheme: QuorumScheme) -> [UInt8] {
-        var message = empty(peercache__seal__init)
-        (message.copies, message.read_from, message.acked_by) = (UInt32(scheme.copies), UInt32(scheme.readFrom), UInt32(scheme.ackedBy))
-        message.query = seal.isQuery ? 1 : 0
-        message.since = seal.since
-        var bytes = seal.slots.bytes.withUnsafeBytes { slots in
-            message.slots = .init(slots)
-            return packed(&message)
+        packed(peercache__seal__init) { message, arena in
+            (message.copies, message.read_from, message.acked_by) = (UInt32(scheme.copies), UInt32(scheme.readFrom), UInt32(scheme.ackedBy))
+            message.query = seal.isQuery ? 1 : 0
+            message.since = seal.since
+            message.slots = arena.data(seal.slots.bytes)
+            (message.n_lists, message.lists) = arena.messages(seal.lists.map { openList($0, arena) })
         }
-        for list in seal.lists { append(list, field: 6, to: &bytes) }
-        return bytes
     }
 
     package static func sealAnswer(_ answer: SealAnswer, floors: [(cache: [UInt8], floor: Stamp)], tags: [TagRemoval] = []) -> [UInt8] {
-        var message = Peercache__SealAnswer()
-        // Concatenated messages are one message: no pointer has to outlive its turn.
-        var bytes: [UInt8] = []
-        let sets: [(SlotSet, WritableKeyPath<Peercache__SealAnswer, ProtobufCBinaryData>)] = [
-            (answer.voting, \.voting), (answer.founded, \.founded), (answer.founding, \.founding), (answer.empty, \.empty),
-        ]
-        for (slots, field) in sets where !slots.isEmpty {
-            bytes += slots.bytes.withUnsafeBytes { slots in
-                peercache__seal_answer__init(&message)
-                message[keyPath: field] = .init(slots)
-                return packed(&message)
-            }
+        packed(peercache__seal_answer__init) { message, arena in
+            (message.voting, message.empty) = (arena.data(answer.voting.bytes), arena.data(answer.empty.bytes))
+            (message.founded, message.founding) = (arena.data(answer.founded.bytes), arena.data(answer.founding.bytes))
+            message.since = answer.since
+            message.tag_removals = arena.data(bytes(tags))
+            (message.n_lists, message.lists) = arena.messages(answer.lists.map { openList($0, arena) })
+            (message.n_forgotten, message.forgotten) = arena.messages(ownerships(answer.forgotten, arena))
+            (message.n_floors, message.floors) = arena.messages(cacheFloors(floors, arena))
         }
-        peercache__seal_answer__init(&message)
-        message.since = answer.since
-        bytes += Self.bytes(tags).withUnsafeBytes { tags in
-            message.tag_removals = .init(tags)
-            return packed(&message)
-        }
-        for list in answer.lists { append(list, field: 2, to: &bytes) }
-        append(answer.forgotten, field: 3, to: &bytes)
-        append(floors, field: 5, to: &bytes)
-        return bytes
     }
 
-    private static func append(_ open: OpenList, field: UInt8, to bytes: inout [UInt8]) {
+    private static func openList(_ open: OpenList, _ arena: BumpArena) -> Peercache__OpenList {
         var message = empty(peercache__open_list__init)
-        let list = open.list
-        (message.entered, message.since) = (list.entered, list.since)
-        var numbers = list.voters.flatMap { [$0.high, $0.low] } + list.voted + list.closers + list.votedAt
-        var slots = open.slots.map { UInt32($0.index) }
-        numbers.withUnsafeMutableBufferPointer { numbers in
-            slots.withUnsafeMutableBufferPointer { slots in
-                (message.n_voters, message.voters) = (2 * list.voters.count, numbers.baseAddress)
-                (message.n_voted, message.voted) = (list.voted.count, numbers.baseAddress.map { $0 + 2 * list.voters.count })
-                (message.n_closers, message.closers) = (
-                    list.closers.count, numbers.baseAddress.map { $0 + 2 * list.voters.count + list.voted.count }
-                )
-                (message.n_voted_at, message.voted_at) = (
-                    list.votedAt.count, numbers.baseAddress.map { $0 + numbers.count - list.votedAt.count }
-                )
-                (message.n_slots, message.slots) = (slots.count, slots.baseAddress)
-                WireEncoder.pack(&message, field: field) { bytes.append($0, $1) }
-            }
-        }
+        (message.entered, message.since) = (open.list.entered, open.list.since)
+        (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap { [$0.high, $0.low] })
+        (message.n_voted, message.voted) = arena.repeated(open.list.voted)
+        (message.n_closers, message.closers) = arena.repeated(open.list.closers)
+        (message.n_voted_at, message.voted_at) = arena.repeated(open.list.votedAt)
+        (message.n_slots, message.slots) = arena.repeated(open.slots.map { UInt32($0.index) })
+        return message
     }
 }
 
@@ -102,9 +74,7 @@ extension PageReader {
         _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__OpenList>?>?, _ count: Int
     ) throws(WireError) -> [OpenList] {
         guard count <= listsMax else { throw .tooManyItems }
-        var lists: [OpenList] = []
-        for pointer in WireDecoder.elements(pointers, count) {
-            let raw = pointer.pointee
+        return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
             guard raw.n_voters % 2 == 0, (2...2 * Placement.ranksMax).contains(raw.n_voters), raw.n_slots <= Slot.count,
                 max(raw.n_voted, raw.n_voted_at, raw.n_closers) <= VoterList.placementsMax
             else {
@@ -119,8 +89,7 @@ extension PageReader {
                 voters: voters, since: raw.since, entered: raw.entered, voted: voted,
                 votedAt: Array(UnsafeBufferPointer(start: raw.voted_at, count: raw.n_voted_at)),
                 closers: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers)))
-            lists.append(OpenList(list: list, slots: slots))
+            return OpenList(list: list, slots: slots)
         }
-        return lists
     }
 }

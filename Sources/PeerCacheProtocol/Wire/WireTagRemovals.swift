@@ -27,17 +27,10 @@ package struct WireTagRemovals: Hashable, Sendable {
     }
 
     package var bytes: [UInt8] {
-        var message = empty(peercache__tag_removals__init)
-        var tags = records.map(\.tag.rawValue), clocks = records.map(\.clock), recipients = recipients
-        return tags.withUnsafeMutableBufferPointer { tags in
-            clocks.withUnsafeMutableBufferPointer { clocks in
-                recipients.withUnsafeMutableBufferPointer { recipients in
-                    (message.n_tags, message.tags) = (tags.count, tags.baseAddress)
-                    (message.n_clocks, message.clocks) = (clocks.count, clocks.baseAddress)
-                    (message.n_recipients, message.recipients) = (recipients.count, recipients.baseAddress)
-                    return PageWriter.packed(&message)
-                }
-            }
+        PageWriter.packed(peercache__tag_removals__init) { message, arena in
+            (message.n_tags, message.tags) = arena.repeated(records.map(\.tag.rawValue))
+            (message.n_clocks, message.clocks) = arena.repeated(records.map(\.clock))
+            (message.n_recipients, message.recipients) = arena.repeated(recipients)
         }
     }
 }
