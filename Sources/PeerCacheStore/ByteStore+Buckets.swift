@@ -68,7 +68,7 @@ extension ByteStore {
         var digest = BucketDigest()
         let floor = readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
             guard isCompared(id.cache) else { return }
-            // Peers of commit 923598c take a value with tags for a removal here.
+            // Peers of commit a5176cb count a value with tags as a removal here, and the digests must match theirs.
             digest.toggle(
                 hash: UInt32(truncatingIfNeeded: id.hash >> 32), stamp: info.stamp, isTombstone: info.isTombstone || info.tagCount > 0)
         }

@@ -63,7 +63,7 @@ package enum PageReader {
     private static func entry(_ message: Peercache__Entry, caches: Int) throws(WireError) -> WireEntry {
         guard message.key.len <= WireLimits.keyBytesMax else { throw .keyTooLong }
         let isHidden = message.tags.len > 0 && message.legacy_tags.len == 0
-        let rawKind = isHidden ? WireEntry.Kind.value.rawValue : message.tagged_kind > 0 ? message.tagged_kind - 1 : message.kind
+        let rawKind = isHidden ? WireEntry.Kind.value.rawValue : message.kind
         var tags = ValueTags(UnsafeRawBufferPointer(message.tags))
         if message.tags.len == 0, message.legacy_tags.len > 0 { tags = try LegacyTags.decode(message.legacy_tags) }
         guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }

@@ -97,17 +97,8 @@ package final class WireDecoder {
         return hello
     }
 
-    private static func kind(_ number: UInt32) -> RequestKind? {
-        switch number {
-        // As peers of commit 923598c say it of values with tags.
-        case 27: .set
-        case 29: .store
-        default: RequestKind(rawValue: number)
-        }
-    }
-
     private static func request(_ message: Peercache__Request) throws(WireError) -> WireMessage {
-        guard let kind = kind(message.kind) else { return .unknownRequest(id: message.id) }
+        guard let kind = RequestKind(rawValue: message.kind) else { return .unknownRequest(id: message.id) }
         var request = WireRequest(kind: kind, cache: try cacheName(message.cache))
         request.id = message.id
         request.deadlineMilliseconds = message.deadline_ms

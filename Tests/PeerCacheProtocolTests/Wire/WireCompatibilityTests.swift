@@ -103,18 +103,6 @@ import WireSamples
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30])
     }
 
-    /// Commit 923598c has other kinds for requests and entries that bring a value with tags.
-    @Test func valuesWithTagsAreTakenInAsTheReleasedRevisionSendsThem() throws {
-        for (number, kind) in [(27, .set), (29, .store)] as [(UInt8, RequestKind)] {
-            #expect(SampleFrame.decode([0x12, 2, 0x10, number]) == .success([.request(OwnedRequest(kind: kind))]))
-        }
-        let entry: [UInt8] = [0x12, 1, 5, 0x1A, 1, 6, 0x38, 1, 0x42, 4, 1, 2, 3, 4, 0x48, 1]
-        let bucket = [0x22, UInt8(entry.count)] + entry, page = [0x0A, 1, 7, 0x12, UInt8(bucket.count)] + bucket
-        var kinds: [WireEntry.Kind] = []
-        _ = try page.withUnsafeBytes { try PageReader.page($0) { bucket, _ in kinds += bucket.entries.map(\.kind) } }
-        #expect(kinds == [.value])
-    }
-
     /// Peers of the release before the field `lease` have it in `placement`, in both directions.
     @Test func leasesAreUnderstoodWithoutTheirField() throws {
         var fill = OwnedRequest(kind: .fill), load = OwnedResponse(id: 1, status: .load)
