@@ -133,9 +133,7 @@ extension NearStore {
         retire(out, mayWait: false)
         return !out.isEmpty
     }
-}
 
-extension NearStore {
     /// As ``invalidate(hash:cache:key:upTo:)`` for whatever key has this hash: what another peer says comes without the key.
     /// - Returns: copies that were dropped, rarely more than one.
     @discardableResult

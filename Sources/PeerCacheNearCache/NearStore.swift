@@ -200,13 +200,7 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
     /// a sweep or an eviction meets them. A lower stamp than before changes nothing. O(1).
     package func raiseCacheFloor(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
-        let floor = cacheFloors + Int(cache)
-        var seen = floor.pointee.load(ordering: .relaxed)
-        while seen < stamp.clock {
-            let (exchanged, original) = floor.pointee.weakCompareExchange(expected: seen, desired: stamp.clock, ordering: .relaxed)
-            if exchanged { return }
-            seen = original
-        }
+        cacheFloors[Int(cache)].max(stamp.clock, ordering: .relaxed)
     }
 
     // MARK: Shards

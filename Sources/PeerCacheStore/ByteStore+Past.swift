@@ -12,9 +12,7 @@ package struct KeyPast: Hashable, Sendable {
 extension ByteStore {
     /// Why nothing is held for a key, or was not before the value that is held. Nil: it was never held here, or that was long ago.
     /// - Parameter now: as for a read. O(1), under the shard's lock.
-    package func past(_ id: KeyID, _ key: RawSpan, now: Tick) -> KeyPast? {
-        key.withUnsafeBytes { key in shard(of: id).pointee.lock.withLock { $0.past(id, key, now: now) } }
-    }
+    package func past(_ id: KeyID, _ key: RawSpan, now: Tick) -> KeyPast? { withShard(of: id, key) { $0.past(id, $1, now: now) } }
 
     /// What half and double the memory would change.
     /// - Parameter memory: of this store, read just now.

@@ -47,13 +47,7 @@ extension ByteStore {
 
     /// Returns the tags of a stored value.
     package func tags(_ id: KeyID, _ key: RawSpan) -> ValueTags {
-        key.withUnsafeBytes { key in
-            shard(of: id).pointee.lock.withLock { shard in
-                let handle = shard.find(id, key)
-                guard handle != 0, !shard.isCleared(shard.entries[handle]) else { return .empty }
-                return shard.withTags(shard.entries[handle]) { ValueTags($0) } ?? .empty
-            }
-        }
+        withShard(of: id, key) { shard, key in shard.held(id, key).flatMap { shard.withTags($0) { ValueTags($0) } } ?? .empty }
     }
 
     // MARK: Memory of the log
@@ -138,18 +132,14 @@ extension Shard {
         from start: UInt64, workMax: Int, where isRemoved: (borrowing Shard, EntryRef) -> Bool
     ) -> UInt64 {
         var cursor = start, work = 0
-        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
-            while cursor < index.hashes.upperBound, work < workMax {
-                let hash = UInt32(truncatingIfNeeded: cursor), place = index.place(hash)
-                cursor = index.end(of: place, hash)
-                var count = 0
-                index.forEach(in: place.word) { handle in
+        while cursor < index.hashes.upperBound, work < workMax {
+            let hash = UInt32(truncatingIfNeeded: cursor), place = index.place(hash)
+            cursor = index.end(of: place, hash)
+            index.withHandles(in: place.word) { handles in
+                for handle in handles {
                     work += 1 + Int(entries[handle].tagCount)
-                    guard entries[handle].tagCount > 0 else { return }
-                    handles[count] = handle
-                    count += 1
+                    if entries[handle].tagCount > 0, isRemoved(self, entries[handle]) { drop(handle, .cleared) }
                 }
-                for handle in handles[..<count] where isRemoved(self, entries[handle]) { drop(handle, .cleared) }
             }
         }
         publishAge()

@@ -83,15 +83,13 @@ extension ByteStore {
     /// - Parameter limit: only what has a stamp below it; nil: whatever is held.
     /// - Returns: whether anything was dropped that was not cleared with its cache.
     package func drop(_ id: KeyID, _ key: RawSpan, below limit: Stamp? = nil) -> Bool {
-        key.withUnsafeBytes { key in
-            shard(of: id).pointee.lock.withLock { shard in
-                let handle = shard.find(id, key)
-                guard handle != 0, limit.map({ shard.entries[handle].info.stamp < $0 }) ?? true else { return false }
-                let wasCleared = shard.isCleared(shard.entries[handle])
-                shard.drop(handle, wasCleared ? .cleared : .requested)
-                shard.publishAge()
-                return !wasCleared
-            }
+        withShard(of: id, key) { shard, key in
+            let handle = shard.find(id, key)
+            guard handle != 0, limit.map({ shard.entries[handle].info.stamp < $0 }) ?? true else { return false }
+            let wasCleared = shard.isCleared(shard.entries[handle])
+            shard.drop(handle, wasCleared ? .cleared : .requested)
+            shard.publishAge()
+            return !wasCleared
         }
     }
 

@@ -91,9 +91,7 @@ package final class ByteStore: @unchecked Sendable {  // unchecked: the pointers
 
     deinit {
         for number in 0..<shardCount {
-            cells[number].lock.withLock { shard in
-                shard.order.deallocate(CountedMemory(shared))
-            }
+            cells[number].lock.withLock { $0.order.deallocate(CountedMemory(shared)) }
         }
         cells.deinitialize(count: shardCount)
         cells.deallocate()
@@ -126,13 +124,15 @@ package final class ByteStore: @unchecked Sendable {  // unchecked: the pointers
         cells + Slot(hash: id.hash).index &>> shardShift
     }
 
-    /// What is held for the key: values, tombstones, expired ones too, but nothing at or below its cache's floor. Changes no order.
-    package func held(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
-        key.withUnsafeBytes { key in shard(of: id).pointee.lock.withLock { $0.held(id, key) } }
+    /// Calls `body` with the key's shard, under its lock.
+    @inline(__always)
+    func withShard<Result>(of id: KeyID, _ key: RawSpan, _ body: (inout Shard, UnsafeRawBufferPointer) -> Result) -> Result {
+        key.withUnsafeBytes { key in shard(of: id).pointee.lock.withLock { body(&$0, key) } }
     }
 
+    /// What is held for the key: values, tombstones, expired ones too, but nothing at or below its cache's floor. Changes no order.
+    package func held(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.held(id, $1)?.info } }
+
     /// The stamp that a write must exceed: of what is held, else the higher of the bucket's and the cache's floor; above the stamp of what was removed with a tag.
-    package func guardStamp(_ id: KeyID, _ key: RawSpan) -> Stamp {
-        key.withUnsafeBytes { key in shard(of: id).pointee.lock.withLock { $0.guardStamp(id, key) } }
-    }
+    package func guardStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.guardStamp(id, $1) } }
 }

@@ -137,10 +137,7 @@ struct CacheTable: ~Copyable {
         var usage = CacheUsage()
         for shard in 0..<shards {
             guard let part = counts(cache, shard: shard)?.pointee.usage else { break }
-            usage.entries &+= part.entries
-            usage.tombstones &+= part.tombstones
-            usage.bytes &+= part.bytes
-            usage.valueBytes &+= part.valueBytes
+            usage.add(part)
         }
         return usage
     }

@@ -17,12 +17,7 @@ extension ByteStore {
             usedPages += recount.pages
             tombstoneBytes += recount.tombstoneBytes
             orderBytes += recount.orderBytes
-            for (cache, more) in recount.usage {
-                usage[cache, default: CacheUsage()].entries += more.entries
-                usage[cache, default: CacheUsage()].tombstones += more.tombstones
-                usage[cache, default: CacheUsage()].bytes += more.bytes
-                usage[cache, default: CacheUsage()].valueBytes += more.valueBytes
-            }
+            for (cache, more) in recount.usage { usage[cache, default: CacheUsage()].add(more) }
         }
         if usedPages + pages.free != pages.counted { return "\(usedPages) pages in shards, \(pages.free) free, \(pages.counted) in all" }
         let counted = shared.budget.pointee.counted

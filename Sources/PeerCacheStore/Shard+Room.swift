@@ -120,54 +120,46 @@ extension Shard {
         let before = slab.pageCount
         guard let kinds = slab.closeEmptiest() else { return false }
         if kinds.chunks { moveChunks() }
-        if kinds.entries { moveEntries() }
+        if kinds.entries { forEachEntry(inPagesFrom: slab.closed) { $0.moveEntry($1) } }
         if kinds.index { index.leaveClosedPages(&slab, gate) }
         slab.finishClosing()
         return slab.pageCount < before
     }
 
     private mutating func moveChunks() {
-        forEachEntry { entry, slab, gate in
-            let chunk = entry.chunk
-            if slab.isClosed(chunk), let copy = Self.copy(chunk, &slab) {
-                gate.change { entry.chunk = copy }
-                slab.free(chunk)
-            }
-            if entry.state.isChain { Self.movePieces(slab.address(entry.chunk) + 4, &slab) }
-        }
-    }
-
-    /// Calls `body` for each entry in the order of their pages. It may allocate and free chunks, but no entries.
-    private mutating func forEachEntry(_ body: (EntryRef, inout Slab, Gate) -> Void) {
         let state = slab.state(SizeClass.entry)
         for head in [state.full, state.partial, slab.closed] {
-            var page = head
-            while page != 0 {
-                let record = slab.record(page).pointee
-                if record.sizeClass == SizeClass.entry {
-                    for number in 0..<Int(record.touched) {
-                        let entry = EntryRef(address: slab.address(page << 11) + number * EntryRef.bytes)
-                        if entry.chunk != 0 { body(entry, &slab, gate) }
-                    }
+            forEachEntry(inPagesFrom: head) { shard, item in
+                let entry = shard.entries[item >> 1], chunk = entry.chunk
+                if let copy = shard.slab.copyIfClosed(chunk) {
+                    shard.gate.change { entry.chunk = copy }
+                    shard.slab.free(chunk)
                 }
-                page = record.next
+                if entry.state.isChain { Self.movePieces(shard.slab.address(entry.chunk) + 4, &shard.slab) }
             }
         }
     }
 
-    private static func copy(_ item: UInt32, _ slab: inout Slab) -> UInt32? {
-        let sizeClass = slab.record(slab.page(of: item)).pointee.sizeClass
-        let copy = slab.allocate(sizeClass)
-        guard copy != 0 else { return nil }
-        Words.copy(to: slab.address(copy), from: slab.address(item), bytes: SizeClass.bytes(sizeClass))
-        return copy
+    /// Calls `body` with the item of each entry in a list of pages. It must not change that list.
+    private mutating func forEachEntry(inPagesFrom head: UInt32, _ body: (inout Shard, _ item: UInt32) -> Void) {
+        var page = head
+        while page != 0 {
+            let record = slab.record(page).pointee
+            if record.sizeClass == SizeClass.entry {
+                for number in 0..<Int(record.touched) {
+                    let item = page << 11 + UInt32(number * EntryRef.bytes / 8)
+                    if entries[item >> 1].chunk != 0 { body(&self, item) }
+                }
+            }
+            page = record.next
+        }
     }
 
     /// - Parameter link: where the first piece is named. Readers without the lock follow no pieces.
     private static func movePieces(_ link: UnsafeMutableRawPointer, _ slab: inout Slab) {
         var link = link
         while case let piece = Words.load32(link), piece != 0 {
-            if slab.isClosed(piece), let copy = copy(piece, &slab) {
+            if let copy = slab.copyIfClosed(piece) {
                 Words.store32(link, copy)
                 slab.free(piece)
             }
@@ -175,24 +167,8 @@ extension Shard {
         }
     }
 
-    private mutating func moveEntries() {
-        var page = slab.closed
-        while page != 0 {
-            let record = slab.record(page).pointee
-            if record.sizeClass == SizeClass.entry {
-                for number in 0..<Int(record.touched) {
-                    let item = page << 11 + UInt32(number * EntryRef.bytes / 8)
-                    if entries[item >> 1].chunk != 0 { moveEntry(item) }
-                }
-            }
-            page = record.next
-        }
-    }
-
     private mutating func moveEntry(_ item: UInt32) {
-        let copy = slab.allocate(SizeClass.entry)
-        guard copy != 0 else { return }
-        Words.copy(to: slab.address(copy), from: slab.address(item), bytes: EntryRef.bytes)
+        guard let copy = slab.copyIfClosed(item) else { return }
         let (old, new) = (item >> 1, copy >> 1)
         let (hash, state) = (entries[new].hash, entries[new].state)
         gate.change { index.moved(hash, from: old, to: new) }

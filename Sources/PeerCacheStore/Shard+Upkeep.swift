@@ -38,24 +38,16 @@ extension Shard {
     /// the floors that stood when the round began.
     mutating func dropCleared(looksMax: Int, bytesMax: Int) -> Slice {
         var slice = Slice()
-        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
-            while clearingHash < index.hashes.upperBound, slice.looks < looksMax, slice.bytes < bytesMax {
-                let hash = UInt32(truncatingIfNeeded: clearingHash)
-                let place = index.place(hash)
-                let word = place.word
-                clearingHash = index.end(of: place, hash)
-                var count = 0
-                index.forEach(in: word) { handle in
-                    slice.looks += 1
-                    guard isCleared(entries[handle]) else { return }
-                    handles[count] = handle
-                    count += 1
-                }
-                for handle in handles[..<count] {
+        while clearingHash < index.hashes.upperBound, slice.looks < looksMax, slice.bytes < bytesMax {
+            let hash = UInt32(truncatingIfNeeded: clearingHash), place = index.place(hash)
+            clearingHash = index.end(of: place, hash)
+            index.withHandles(in: place.word) { handles in
+                slice.looks += handles.count
+                for handle in handles where isCleared(entries[handle]) {
                     slice.bytes += charge(entries[handle])
+                    slice.dropped += 1
                     drop(handle, .cleared)
                 }
-                slice.dropped += count
             }
         }
         slice.isComplete = clearingHash >= index.hashes.upperBound

@@ -33,7 +33,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     var now = Tick(0)
 
     init(
-        number: Int, shared: StoreShared, gate: Gate, index: consuming ShardIndex, slab: consuming Slab, order: consuming ValueOrder,
+        number: Int, shared: StoreShared, gate: Gate, index: ShardIndex, slab: consuming Slab, order: consuming ValueOrder,
         wheel: TimerWheel, slots: consuming SlotTable
     ) {
         self.number = number
@@ -75,11 +75,10 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         return entry
     }
 
-    /// What is held, unless it was cleared with its cache or a tag.
-    func held(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryInfo? {
+    /// The key's entry, unless it was cleared with its cache or a tag.
+    func held(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryRef? {
         let handle = find(id, key)
-        guard handle != 0, !isCleared(entries[handle]) else { return nil }
-        return entries[handle].info
+        return handle == 0 || isCleared(entries[handle]) ? nil : entries[handle]
     }
 
     /// The guard of a key with nothing held.

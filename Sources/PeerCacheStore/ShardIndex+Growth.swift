@@ -4,8 +4,6 @@ internal import Synchronization
 extension ShardIndex {
     enum Room: Sendable { case ready, noMemory, crowded }
 
-    private static let handlesMax = IndexWord.linesMax * IndexLine.places
-
     /// Makes room for one more entry of this hash, in a larger block if need be.
     /// - Returns: `.crowded`: something must go from the lines of this hash first, as growing would not help or is not possible.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ gate: Gate) -> Room {
@@ -40,15 +38,9 @@ extension ShardIndex {
 
     private func grow(_ place: Place, _ slab: inout Slab, _ gate: Gate) -> Room {
         let old = place.word
-        return withUnsafeTemporaryAllocation(of: UInt32.self, capacity: Self.handlesMax) { handles in
-            var count = 0
-            forEach(in: old) {
-                handles[count] = $0
-                count += 1
-            }
+        return withHandles(in: old) { all in
             // Three full lines in a block that is half empty: equal hashes, which more lines do not spread.
-            if count * 2 < old.lines * IndexLine.places { return .crowded }
-            let all = UnsafeMutableBufferPointer(rebasing: handles[..<count])
+            if all.count * 2 < old.lines * IndexLine.places { return .crowded }
             if old.lines < IndexWord.linesMax {
                 let (room, block) = build(all, linesMin: old.lines + 2, &slab)
                 if room == .ready {
@@ -170,13 +162,7 @@ extension ShardIndex {
         }
         let lines = old.lines - 2
         guard lines >= 2, count <= lines * 7 else { return }
-        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: Self.handlesMax) { handles in
-            var filled = 0
-            forEach(in: old) {
-                handles[filled] = $0
-                filled += 1
-            }
-            let all = UnsafeMutableBufferPointer(rebasing: handles[..<filled])
+        withHandles(in: old) { all in
             let (room, block) = build(all, linesMin: min(lines, Self.lines(for: count + count / 4)), &slab)
             guard room == .ready else { return }
             guard block.lines < old.lines else { return slab.free(block.item) }
@@ -227,11 +213,7 @@ extension ShardIndex {
     }
 
     private func move(_ word: IndexWord, _ slab: inout Slab) -> IndexWord? {
-        guard slab.isClosed(word.item) else { return nil }
-        let sizeClass = slab.record(slab.page(of: word.item)).pointee.sizeClass
-        let item = slab.allocate(sizeClass)
-        guard item != 0 else { return nil }
-        Words.copy(to: slab.address(item), from: slab.address(word.item), bytes: SizeClass.bytes(sizeClass))
+        guard let item = slab.copyIfClosed(word.item) else { return nil }
         return word.isDirectory ? IndexWord(item: item, depth: word.depth) : IndexWord(item: item, lines: word.lines)
     }
 }

@@ -7,7 +7,7 @@ internal import Synchronization
 /// So the entries of a slot lie together in order of hash, which iteration needs, and growing moves at most 192 entries. An entry lies in
 /// the line that its hash names or one of the next two; ``IndexLine/overflow`` says whether to look on. At most 36 entries of one hash fit:
 /// hostile keys cost three lines, and crowd each other out.
-struct ShardIndex: ~Copyable {
+struct ShardIndex {
     /// Lines looked at.
     static let probeMax = 3
 
@@ -200,6 +200,19 @@ struct ShardIndex: ~Copyable {
                 body(line.handle(places.trailingZeroBitCount))
                 places &= places &- 1
             }
+        }
+    }
+
+    /// Calls `body` with a copy of the block's handles, so that it may change the index.
+    @inline(__always)
+    func withHandles<Result>(in block: IndexWord, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result) -> Result {
+        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
+            var count = 0
+            forEach(in: block) { handle in
+                handles[count] = handle
+                count += 1
+            }
+            return body(UnsafeMutableBufferPointer(rebasing: handles[..<count]))
         }
     }
 

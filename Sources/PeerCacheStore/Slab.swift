@@ -131,7 +131,15 @@ struct Slab: ~Copyable {
         range.reduce(0) { $0 + Int(classes[$1].freeCount) / max(1, Int(classes[$1].perPage)) }
     }
 
-    func isClosed(_ item: UInt32) -> Bool { record(page(of: item)).pointee.isClosed }
+    /// Copies an item that is in a closed page to a new item of its class. Returns nil if its page is open, or if there is no room.
+    mutating func copyIfClosed(_ item: UInt32) -> UInt32? {
+        let record = record(page(of: item)).pointee
+        guard record.isClosed else { return nil }
+        let copy = allocate(record.sizeClass)
+        guard copy != 0 else { return nil }
+        Words.copy(to: address(copy), from: address(item), bytes: SizeClass.bytes(record.sizeClass))
+        return copy
+    }
 
     /// Closes the emptiest pages of each class, as many as the free items of the others can take up.
     /// - Returns: whether pages of chunks, of entries and of the index are among them; nil when none is.

@@ -24,13 +24,7 @@ extension ByteStore {
 
     /// As ``held(_:_:)``, with the version.
     package func heldWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
-        key.withUnsafeBytes { key in
-            shard(of: id).pointee.lock.withLock { shard in
-                let handle = shard.find(id, key)
-                guard handle != 0, !shard.isCleared(shard.entries[handle]) else { return nil }
-                return shard.infoWithVersion(shard.entries[handle])
-            }
-        }
+        withShard(of: id, key) { shard, key in shard.held(id, key).map { shard.infoWithVersion($0) } }
     }
 
     /// The version of what another peer sent of a cache; 0: the cache has none.

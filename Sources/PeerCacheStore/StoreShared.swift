@@ -12,33 +12,29 @@ struct StoreShared {
     let sample: UnsafeMutablePointer<MemorySample>
 
     init(limit: Int, shards: Int, policy: PolicyKind, arena: consuming Arena) {
-        self.arena = .allocate(capacity: 1)
-        self.arena.initialize(to: arena)
-        budget = .allocate(capacity: 1)
-        budget.initialize(to: ByteBudget(limit: limit))
-        caches = .allocate(capacity: 1)
-        caches.initialize(to: CacheTable(shards: shards))
-        ages = .allocate(capacity: 1)
-        ages.initialize(to: ShardAges(shards: shards))
-        tags = .allocate(capacity: 1)
-        tags.initialize(to: TagRemovalLog())
-        sample = .allocate(capacity: 1)
-        sample.initialize(to: MemorySample(limit: limit, policy: policy))
+        self.arena = .allocate(holding: arena)
+        budget = .allocate(holding: ByteBudget(limit: limit))
+        caches = .allocate(holding: CacheTable(shards: shards))
+        ages = .allocate(holding: ShardAges(shards: shards))
+        tags = .allocate(holding: TagRemovalLog())
+        sample = .allocate(holding: MemorySample(limit: limit, policy: policy))
     }
 
     func deallocate() {
-        budget.deinitialize(count: 1)
-        budget.deallocate()
-        caches.deinitialize(count: 1)
-        caches.deallocate()
-        ages.deinitialize(count: 1)
-        ages.deallocate()
-        arena.deinitialize(count: 1)
-        arena.deallocate()
-        tags.deinitialize(count: 1)
-        tags.deallocate()
-        sample.deinitialize(count: 1)
-        sample.deallocate()
+        budget.deinitialize(count: 1).deallocate()
+        caches.deinitialize(count: 1).deallocate()
+        ages.deinitialize(count: 1).deallocate()
+        arena.deinitialize(count: 1).deallocate()
+        tags.deinitialize(count: 1).deallocate()
+        sample.deinitialize(count: 1).deallocate()
+    }
+}
+
+extension UnsafeMutablePointer where Pointee: ~Copyable {
+    fileprivate static func allocate(holding value: consuming Pointee) -> Self {
+        let pointer = allocate(capacity: 1)
+        pointer.initialize(to: value)
+        return pointer
     }
 }
 

@@ -117,6 +117,13 @@ package struct CacheUsage: Hashable, Sendable {
         self.bytes = bytes
         self.valueBytes = valueBytes
     }
+
+    mutating func add(_ other: CacheUsage) {
+        entries &+= other.entries
+        tombstones &+= other.tombstones
+        bytes &+= other.bytes
+        valueBytes &+= other.valueBytes
+    }
 }
 
 /// How often a write was answered ``WriteResult/forgotten``, by reason. Each counts up from 0 for the life of the store.

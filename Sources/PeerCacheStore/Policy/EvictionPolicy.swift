@@ -14,7 +14,10 @@ package enum PolicyKind: Hashable, Sendable, CaseIterable {
 /// A structure with a switch and not an enumeration with payloads: a payload cannot be changed in place.
 package struct EvictionPolicy: ~Copyable {
     package let kind: PolicyKind
-    private(set) var lru: EraLRU
+    /// The entries under ``PolicyKind/lru``. Unless every hit moves its entry, a hit does so at most once per era, so the order is wrong by
+    /// a sixteenth of a turnover at most.
+    private(set) var lru = PolicyList(queue: 1)
+    private let movesOnEveryHit: Bool
     private(set) var tinyLFU: TinyLFU
 
     /// - Parameters:
@@ -23,14 +26,14 @@ package struct EvictionPolicy: ~Copyable {
     ///   - movesOnEveryHit: exact LRU instead of once per era.
     package init(_ kind: PolicyKind, entriesExpected: Int = 0, movesOnEveryHit: Bool = false) {
         self.kind = kind
-        lru = EraLRU(isExact: movesOnEveryHit)
+        self.movesOnEveryHit = movesOnEveryHit
         tinyLFU = TinyLFU(entriesExpected: entriesExpected)
     }
 
     /// Entries in the lists.
     package var count: Int {
         switch kind {
-        case .lru: lru.list.count
+        case .lru: lru.count
         case .tinyLFU: tinyLFU.count
         }
     }
@@ -38,7 +41,7 @@ package struct EvictionPolicy: ~Copyable {
     /// Sum of the costs of the entries in the lists.
     package var cost: Int {
         switch kind {
-        case .lru: lru.list.cost
+        case .lru: lru.cost
         case .tinyLFU: tinyLFU.cost
         }
     }
@@ -46,7 +49,7 @@ package struct EvictionPolicy: ~Copyable {
     /// An entry that is among the longest unused, for its era; 0 when there is none.
     package var oldest: UInt32 {
         switch kind {
-        case .lru: lru.list.back
+        case .lru: lru.back
         case .tinyLFU: tinyLFU.oldest
         }
     }
@@ -54,7 +57,7 @@ package struct EvictionPolicy: ~Copyable {
     /// All of them, for recounts.
     package var lists: [PolicyList] {
         switch kind {
-        case .lru: [lru.list]
+        case .lru: [lru]
         case .tinyLFU: [tinyLFU.window, tinyLFU.main]
         }
     }
@@ -68,7 +71,9 @@ package struct EvictionPolicy: ~Copyable {
         _ handle: UInt32, explicit: Bool, era: UInt8, _ entries: borrowing Entries
     ) {
         switch kind {
-        case .lru: lru.inserted(handle, era: era, entries)
+        case .lru:
+            entries.setEra(handle, era)
+            lru.pushFront(handle, entries)
         case .tinyLFU: tinyLFU.inserted(handle, explicit: explicit, era: era, entries)
         }
     }
@@ -78,7 +83,10 @@ package struct EvictionPolicy: ~Copyable {
     package mutating func hit<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, era: UInt8, _ entries: borrowing Entries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
-        case .lru: lru.hit(handle, era: era, entries)
+        case .lru:
+            guard movesOnEveryHit || entries.era(handle) != era else { return }
+            entries.setEra(handle, era)
+            lru.moveToFront(handle, entries)
         case .tinyLFU: tinyLFU.hit(handle, entries)
         }
     }
@@ -89,7 +97,10 @@ package struct EvictionPolicy: ~Copyable {
     ) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
-        case .lru: lru.replaced(handle, costBefore: costBefore, era: era, entries)
+        case .lru:
+            lru.costChanged(by: entries.cost(handle) &- costBefore)
+            entries.setEra(handle, era)
+            lru.moveToFront(handle, entries)
         case .tinyLFU: tinyLFU.replaced(handle, costBefore: costBefore, explicit: explicit, entries)
         }
     }
@@ -99,7 +110,7 @@ package struct EvictionPolicy: ~Copyable {
     package mutating func removed<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
-        case .lru: lru.removed(handle, entries)
+        case .lru: lru.remove(handle, entries)
         case .tinyLFU: tinyLFU.removed(handle, entries)
         }
     }
@@ -107,7 +118,7 @@ package struct EvictionPolicy: ~Copyable {
     /// An entry that comes from another policy of the same kind, out of the list with this number: it is neither used nor compared.
     package mutating func taken<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, queue: UInt8, _ entries: borrowing Entries) {
         switch kind {
-        case .lru: lru.taken(handle, entries)
+        case .lru: lru.pushFront(handle, entries)
         case .tinyLFU: tinyLFU.taken(handle, queue: queue, entries)
         }
     }
@@ -134,45 +145,27 @@ package struct EvictionPolicy: ~Copyable {
         incoming: Int, sparing spared: UInt32 = 0, era: UInt8, _ entries: borrowing Entries
     ) -> UInt32 {
         switch kind {
-        case .lru: lru.list.last(sparing: spared, entries)
+        case .lru: lru.last(sparing: spared, entries)
         case .tinyLFU: tinyLFU.victim(incoming: incoming, sparing: spared, era: era, entries)
         }
     }
 
     // MARK: Memory
 
-    /// Bytes of the sketch.
-    package var bytes: Int {
-        switch kind {
-        case .lru: 0
-        case .tinyLFU: tinyLFU.bytes
-        }
-    }
+    /// Bytes of the sketch. It stays empty under ``PolicyKind/lru``.
+    package var bytes: Int { tinyLFU.bytes }
 
     /// How many of them are in whole pieces of 16 KiB.
-    package var pieces: Int {
-        switch kind {
-        case .lru: 0
-        case .tinyLFU: tinyLFU.pieces
-        }
-    }
+    package var pieces: Int { tinyLFU.pieces }
 
     /// Whether the sketch is too small or much too large for the entries. To be asked after an insert or removal.
     @inline(__always)
-    package var isResizeDue: Bool {
-        switch kind {
-        case .lru: false
-        case .tinyLFU: tinyLFU.isResizeDue
-        }
-    }
+    package var isResizeDue: Bool { kind == .tinyLFU && tinyLFU.isResizeDue }
 
     /// One step towards the right size, at most 16 KiB of memory and of copying. False when memory was refused: the old size stays.
     @discardableResult
     package mutating func resize<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) -> Bool {
-        switch kind {
-        case .lru: true
-        case .tinyLFU: tinyLFU.resize(memory)
-        }
+        kind == .lru || tinyLFU.resize(memory)
     }
 
     /// Gives all memory back. Must be called before the policy goes; the policy stays usable.

@@ -46,15 +46,15 @@ import Testing
         // An era is four inserts here. Entries of the running one stay where they are.
         let current = handles.filter { cache.entries.era($0) == cache.era }
         #expect(!current.isEmpty && current.count <= 4)
-        let order = cache.entries.handles(cache.policy.lru.list)
+        let order = cache.entries.handles(cache.policy.lru)
         for handle in current { cache.hit(handle) }
-        #expect(cache.entries.handles(cache.policy.lru.list) == order)
+        #expect(cache.entries.handles(cache.policy.lru) == order)
         // An older one comes to the front, once.
         cache.hit(handles[0])
-        #expect(cache.policy.lru.list.front == handles[0] && cache.entries.era(handles[0]) == cache.era)
+        #expect(cache.policy.lru.front == handles[0] && cache.entries.era(handles[0]) == cache.era)
         cache.hit(handles[1])
         cache.hit(handles[0])
-        #expect(cache.policy.lru.list.front == handles[1])
+        #expect(cache.policy.lru.front == handles[1])
     }
 
     @Test func anEraIsASixteenthOfTheEntries() {

@@ -32,7 +32,7 @@ import WireSamples
                 order.append(handle)
             }
         }
-        #expect(cache.entries.handles(cache.policy.lru.list) == order.reversed())
+        #expect(cache.entries.handles(cache.policy.lru) == order.reversed())
     }
 }
 
