@@ -203,9 +203,6 @@ package struct GossipMachine: Sendable {
     /// No news on the way out, nobody suspected, no case open: for tests.
     package var isCalm: Bool { queue.isEmpty && cases.isEmpty && syncs.isEmpty && links.values.allSatisfy { $0.suspicion == nil } }
 
-    /// The connection on which gossip to this peer goes, or nil when none is open. O(log members).
-    package func connection(to peer: PeerID) -> ConnectionID? { links[peer].flatMap { preferred($0) } }
-
     /// The id for the shell's `number`th accepted connection (below 2^63; the top bit gets set).
     package static func inbound(_ number: UInt64) -> ConnectionID { number | 1 << 63 }
 

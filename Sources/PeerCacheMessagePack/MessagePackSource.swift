@@ -21,7 +21,6 @@ final class MessagePackSource {
     private var containers: [(start: Int, end: Int)] = []
     /// How deeply non-empty arrays and maps are nested.
     private(set) var depth = 0
-    var count: Int { bytes.count }
 
     /// Looks through all of it.
     init(_ bytes: [UInt8]) throws {

@@ -19,6 +19,9 @@ struct NearLock {
 
     init(at address: UnsafeMutableRawPointer) { storage = address.assumingMemoryBound(to: Storage.self) }
 
+    /// Lets other threads run.
+    static func yield() { sched_yield() }
+
     #if canImport(Darwin)
     func initialize() { storage.initialize(to: os_unfair_lock_s()) }
     func destroy() { storage.deinitialize(count: 1) }

@@ -1,14 +1,6 @@
 internal import CThreadNumber
 package import Synchronization
 
-#if canImport(Darwin)
-internal import Darwin
-#elseif canImport(Glibc)
-internal import Glibc
-#elseif canImport(Musl)
-internal import Musl
-#endif
-
 /// Lets threads read what others take apart, without a lock and without counting references: epoch-based reclamation (Fraser, "Practical
 /// lock-freedom", 2004).
 ///
@@ -74,6 +66,4 @@ package struct NearReaders {
         }
         return oldest
     }
-
-    static func yield() { sched_yield() }
 }

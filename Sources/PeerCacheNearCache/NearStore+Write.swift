@@ -241,7 +241,7 @@ extension NearStore {
         var waits = 0
         while mayWait, waits < Self.waitsMax, limboCost.load(ordering: .relaxed) > limits.costMax / Self.limboPart {
             waits += 1
-            NearReaders.yield()
+            NearLock.yield()
             collect()
         }
     }

@@ -29,12 +29,6 @@ extension ByteStore {
                 half: room(memory.limit / 2, shards: max(1, shardCount / 2)), same: room(memory.limit, shards: shardCount),
                 double: room(2 * memory.limit, shards: shardCount)))
     }
-
-    /// Of the limit, for the sample behind ``outlook(_:)``.
-    package static func sampleBytes(limit: Int) -> Int { MemorySample.charge(limit: limit) }
-
-    /// Of the limit, for what ``past(_:_:now:)`` knows of entries that have gone.
-    package var fateBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].lock.withLock { $0.order.fates.bytes } } }
 }
 
 extension Shard {

@@ -1,5 +1,4 @@
 package import PeerCacheCore
-internal import Synchronization
 
 extension ByteStore {
     /// Makes a slot writable. Its floors start at ``Stamp/zero``. O(1); nothing changes when it is held already.

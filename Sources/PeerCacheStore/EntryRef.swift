@@ -118,7 +118,6 @@ struct EntryRef {
     }
 
     var stamp: Stamp { Stamp(clock: clock, origin: origin) }
-    var bucket: BucketIndex { BucketIndex(hash: UInt64(hash) << 32) }
     var slot: Int { Int(hash >> 18) }
 
     var info: EntryInfo {
@@ -149,8 +148,6 @@ struct EntryRef {
 package struct EntryMemory: @unchecked Sendable {  // unchecked: an address and nothing else; who follows it holds the lock
     /// Handle 0 lies here and is none.
     let base: UnsafeMutableRawPointer
-
-    package init(base: UnsafeMutableRawPointer) { self.base = base }
 
     @inline(__always)
     subscript(handle: UInt32) -> EntryRef { EntryRef(address: base + Int(handle) &* 16) }

@@ -34,19 +34,11 @@ package struct EntryInfo: Hashable, Sendable {
     /// No value: a removal, or an absence.
     package var isTombstone: Bool
     /// The loader said that there is no value.
-    package var isAbsence: Bool
+    package var isAbsence = false
     /// Tags of the value.
     package var tagCount: UInt8 = 0
     /// ``SourceVersion``, where it was asked for; 0: the cache has none.
     package var sourceVersion: UInt64 = 0
-
-    package init(stamp: Stamp, expiry: Tick?, valueBytes: Int, isTombstone: Bool, isAbsence: Bool = false) {
-        self.stamp = stamp
-        self.expiry = expiry
-        self.valueBytes = valueBytes
-        self.isTombstone = isTombstone
-        self.isAbsence = isAbsence
-    }
 }
 
 /// Answer of ``ByteStore/copy(_:_:into:now:withTags:)``.
@@ -110,13 +102,6 @@ package struct CacheUsage: Hashable, Sendable {
     package var bytes = 0
     /// Of these, those of values.
     package var valueBytes = 0
-
-    package init(entries: Int = 0, tombstones: Int = 0, bytes: Int = 0, valueBytes: Int = 0) {
-        self.entries = entries
-        self.tombstones = tombstones
-        self.bytes = bytes
-        self.valueBytes = valueBytes
-    }
 
     mutating func add(_ other: CacheUsage) {
         entries &+= other.entries

@@ -1,8 +1,9 @@
 import PeerCacheCore
-import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+
+@testable import PeerCacheStore
 
 @Suite struct ByteStoreWriteTests {
     typealias Fixture = StoreFixture

@@ -1,6 +1,7 @@
 import PeerCacheCore
-import PeerCacheStore
 import Testing
+
+@testable import PeerCacheStore
 
 /// Whether a store tells why a key has no value: for each reason 100,000 misses of a store that holds three times as many entries; a tenth of that where
 /// nothing is optimised.
@@ -174,4 +175,9 @@ import Testing
         #expect(subject.store.fateBytes <= memory.entries, "\(subject.store.fateBytes) bytes for \(memory.entries) entries")
         #expect(subject.store.fateBytes > memory.entries / 2)
     }
+}
+
+extension ByteStore {
+    /// The bytes that the store uses to remember why entries were removed.
+    fileprivate var fateBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].lock.withLock { $0.order.fates.bytes } } }
 }

@@ -1,8 +1,9 @@
 import Foundation
 import PeerCacheCore
-import PeerCacheStore
 import PeerCacheTestTools
 import Testing
+
+@testable import PeerCacheStore
 
 /// What a store says of half and double its memory, beside what stores of these sizes do. `PEERCACHE_TRACES` names a folder of recorded
 /// requests (`NAME.bin`, unpacked; the format is in `Benchmarks/README.md`), which are replayed, too.
@@ -100,7 +101,7 @@ import Testing
 
     /// The store has three quarters of the memory.
     @Test(arguments: [1, 4, 64, 1024]) func takesAHalfPercentOfTheMemory(megabytes: Int) throws {
-        #expect(ByteStore.sampleBytes(limit: megabytes << 20) <= (megabytes << 20) * 4 / 3 / 200)
+        #expect(MemorySample.charge(limit: megabytes << 20) <= (megabytes << 20) * 4 / 3 / 200)
     }
 
     static let traces: [String] = {

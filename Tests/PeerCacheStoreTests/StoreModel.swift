@@ -1,5 +1,6 @@
 import PeerCacheCore
-import PeerCacheStore
+
+@testable import PeerCacheStore
 
 /// What ``ByteStore`` must hold, as two dictionaries: what is held, and the floors. Naive and slow; one shard.
 struct StoreModel {

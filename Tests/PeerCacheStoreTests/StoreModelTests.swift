@@ -1,9 +1,10 @@
 import Foundation
 import PeerCacheCore
-import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+
+@testable import PeerCacheStore
 
 /// Random operations against ``StoreModel``: every answer must agree, and every hundredth operation everything held.
 ///

@@ -1,8 +1,9 @@
 import PeerCacheCore
-import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+
+@testable import PeerCacheStore
 
 /// The wheel against a sorted list, over years of virtual time.
 @Suite struct TimerWheelTests {

@@ -53,11 +53,7 @@ struct AdminResponse: Sendable {
     var headers: [(String, String)] = []
     var body: ByteBuffer
 
-    init(_ status: HTTPResponseStatus, type: String, headers: [(String, String)] = [], body: ByteBuffer) {
-        (self.status, self.type, self.headers, self.body) = (status, type, headers, body)
-    }
-
     static func text(_ status: HTTPResponseStatus, _ text: String, headers: [(String, String)] = []) -> AdminResponse {
-        AdminResponse(status, type: "text/plain; charset=utf-8", headers: headers, body: ByteBuffer(string: text + "\n"))
+        AdminResponse(status: status, type: "text/plain; charset=utf-8", headers: headers, body: ByteBuffer(string: text + "\n"))
     }
 }

@@ -21,7 +21,7 @@ struct AdminSite: Sendable {
         }
         if request.path == "/metrics" {
             let metrics = source.metrics()
-            return AdminResponse(.ok, type: metrics.contentType, body: metrics.body)
+            return AdminResponse(status: .ok, type: metrics.contentType, body: metrics.body)
         }
         return await page(request)
     }
@@ -79,7 +79,7 @@ struct AdminSite: Sendable {
         let policy =
             "default-src 'none'; style-src 'nonce-\(nonce)'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
         return AdminResponse(
-            status, type: "text/html; charset=utf-8",
+            status: status, type: "text/html; charset=utf-8",
             headers: [("Content-Security-Policy", policy), ("Referrer-Policy", "no-referrer")], body: ByteBuffer(string: document.text))
     }
 

@@ -21,11 +21,6 @@ package struct SharerDirectory: Sendable {
     package struct Displaced: Equatable, Sendable {
         package var hash: UInt64
         package var sharers: UInt64
-
-        package init(hash: UInt64, sharers: UInt64) {
-            self.hash = hash
-            self.sharers = sharers
-        }
     }
 
     /// Empty until the first copy is shared: many peers share none.

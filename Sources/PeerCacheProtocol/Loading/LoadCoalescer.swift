@@ -279,8 +279,6 @@ package struct LoadPauses: Sendable {
     private var recent: [UInt64: Pause] = [:], former: [UInt64: Pause] = [:]
     private var turned = Instant.zero
 
-    package init() {}
-
     package func isPaused(_ key: UInt64, at now: Instant) -> Bool { (recent[key] ?? former[key]).map { now < $0.end } ?? false }
 
     package mutating func failed(_ key: UInt64, at now: Instant) {

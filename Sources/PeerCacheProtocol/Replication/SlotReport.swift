@@ -9,8 +9,6 @@ package struct SlotReport: Hashable, Sendable {
     /// For each slot, one more than its index in `copies`, or zero. The array is empty if the peer has no copies.
     private var positions: [UInt16] = []
 
-    package init(origin: UInt64 = 0) { self.origin = origin }
-
     package init(origin: UInt64, slots: SlotSet, copy: (Slot) -> SlotCopy?) {
         self.origin = origin
         var known: [SlotCopy: UInt16] = [:]  // Used only for lookups.

@@ -26,16 +26,4 @@ extension [SlotsSince] {
         self[1].slots.formUnion(self[0].slots)
         removeFirst()
     }
-
-    mutating func subtract(_ slots: SlotSet) {
-        for position in indices { self[position].slots.subtract(slots) }
-        removeAll { $0.slots.isEmpty }
-    }
-
-    /// What concerns these slots.
-    func intersection(_ slots: SlotSet) -> [SlotsSince] {
-        map { SlotsSince(since: $0.since, slots: $0.slots.intersection(slots)) }.filter { !$0.slots.isEmpty }
-    }
-
-    var slots: SlotSet { reduce(into: SlotSet()) { $0.formUnion($1.slots) } }
 }

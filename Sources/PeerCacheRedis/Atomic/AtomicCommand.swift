@@ -1,5 +1,3 @@
-internal import NIOCore
-
 /// A key together with the index of its database.
 struct DatabaseKey: Sendable, Hashable {
     let bytes: [UInt8]

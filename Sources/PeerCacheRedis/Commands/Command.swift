@@ -1,5 +1,3 @@
-internal import NIOCore
-
 /// One command: what it is called, how it may be called, and what it does. `COMMAND`, the check of the number of arguments and the users' page
 /// follow from these.
 final class Command: Sendable {

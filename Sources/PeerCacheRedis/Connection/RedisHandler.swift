@@ -1,5 +1,4 @@
 internal import NIOCore
-internal import PeerCache
 internal import PeerCacheTransport
 internal import Synchronization
 

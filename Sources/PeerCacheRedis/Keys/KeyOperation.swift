@@ -1,5 +1,4 @@
 internal import NIOCore
-internal import PeerCache
 internal import PeerCacheCore
 
 /// A key's value while operations work on it.

@@ -1,7 +1,8 @@
-import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
 import WireSamples
+
+@testable import PeerCacheProtocol
 
 @Suite struct SharerDirectoryTests {
     @Test func whoHasACopyIsToldOnceThatTheKeyChanged() {

@@ -1,6 +1,7 @@
 import PeerCacheCore
-import PeerCacheProtocol
 import Testing
+
+@testable import PeerCacheProtocol
 
 /// Loads of keys for which something is held already.
 @Suite struct RefreshTests {
