@@ -84,11 +84,7 @@ extension GossipMachine {
         if let verdict = links[peer]?.verdict { send(.claims(placement: digest, [verdict]), to: peer, on: id) }
         if let current = probe, current.target == peer, let dialledAt, dialledAt >= current.startedAt { probeSucceeded(measured: false) }
         connectedInCase(peer, on: id, dialledAt: dialledAt)
-        let waiting = links.change(peer) { link in
-            let waiting = link.waiting
-            link.waiting = []
-            return waiting
-        }
+        let waiting = links.change(peer) { Swift.exchange(&$0.waiting, with: []) }
         for message in waiting ?? [] { send(message, to: peer, on: id) }
         if isFirst, !Self.isInbound(id) { sendDigest(to: peer) }
     }
@@ -190,16 +186,7 @@ extension GossipMachine {
     /// brought something.
     func preferred(_ link: Link) -> ConnectionID? {
         if link.open.count <= 1 { return link.open.first?.id }
-        var best: Link.Open?
-        for connection in link.open {
-            guard let current = best else {
-                best = connection
-                continue
-            }
-            let (one, other) = (isStuck(current), isStuck(connection))
-            if one != other ? one : connection.heardAt > current.heardAt { best = connection }
-        }
-        return best?.id
+        return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.heardAt < $1.heardAt }?.id
     }
 
     /// Whether a connection to the member brought a frame just now: then the verdict of others is wrong, or will soon be evident here too.

@@ -139,11 +139,7 @@ extension GossipMachine {
 
     // MARK: Addresses that discovery named
 
-    private var candidateDials: Int {
-        dials.values.reduce(0) { count, dial in
-            if case .candidate = dial.target { count + 1 } else { count }
-        }
-    }
+    private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
 
     /// Starts dials to addresses at which nobody is known, in the order of (time, rank), and plans the next. O(places).
     mutating func dialPlaces() {

@@ -101,7 +101,7 @@ extension GossipMachine {
 
     /// A dial in flight.
     struct Dial: Sendable {
-        enum Target: Sendable {
+        enum Target: Sendable, Equatable {
             /// A connection to a member.
             case member(PeerID)
             /// A connection that answers a question: replaces what is stuck.

@@ -1,4 +1,7 @@
 /// A set of slots: one bit each, 2 KiB.
+///
+/// This does not use `BitSet` of swift-collections, because dependencies are not optimised in test builds. There it is 15 to 50 times
+/// slower for the operations that the simulator runs for every slot.
 package struct SlotSet: Hashable, Sendable {
     /// Size on the wire: lowest bit of the first byte first.
     package static let byteCount = Slot.count / 8
@@ -61,6 +64,18 @@ package struct SlotSet: Hashable, Sendable {
 
     package mutating func subtract(_ other: SlotSet) {
         if !isEmpty, !other.isEmpty { combine(other) { $0 & ~$1 } }
+    }
+
+    package func union(_ other: SlotSet) -> SlotSet {
+        var result = self
+        result.formUnion(other)
+        return result
+    }
+
+    package func subtracting(_ other: SlotSet) -> SlotSet {
+        var result = self
+        result.subtract(other)
+        return result
     }
 
     package func intersection(_ other: SlotSet) -> SlotSet {

@@ -34,6 +34,12 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
         }
     }
 
+    /// Changes the key's value in place, after inserting `initial` if there is none.
+    @inlinable package mutating func change(_ key: Key, default initial: @autoclosure () -> Value, _ body: (inout Value) -> Void) {
+        if !contains(key) { self[key] = initial() }
+        change(key, body)
+    }
+
     /// Changes a held value in place, without a copy. Nil: the key is not held.
     @discardableResult
     @inlinable package mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {

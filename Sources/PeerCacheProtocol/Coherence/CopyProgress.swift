@@ -50,11 +50,7 @@ package struct CopyProgress: Sendable {
     }
 
     /// Slots of which writes may still be on their way to a holder.
-    package func slots(sentTo holder: PeerID) -> SlotSet {
-        var slots = sent[0][holder] ?? SlotSet()
-        slots.formUnion(sent[1][holder] ?? SlotSet())
-        return slots
-    }
+    package func slots(sentTo holder: PeerID) -> SlotSet { (sent[0][holder] ?? SlotSet()).union(sent[1][holder] ?? SlotSet()) }
 
     /// Records the result of asking a replica of ``sentInRound``.
     ///

@@ -55,7 +55,7 @@ package struct QuorumRead: Sendable {
     /// ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
     package private(set) var version: UInt64 = 0
 
-    private enum Voter: Sendable {
+    private enum Voter: Sendable, Equatable {
         case unasked, asked, silent
         case answered(Answer)
     }
@@ -114,7 +114,7 @@ package struct QuorumRead: Sendable {
         let answers = voters.enumerated().compactMap { position, voter -> (Int, Answer)? in
             if case .answered(let answer) = voter { (position, answer) } else { nil }
         }
-        let isWaiting = voters.contains { if case .asked = $0 { true } else { false } }
+        let isWaiting = voters.contains(.asked)
         guard let newest = answers.map(\.1).filter(\.isHeld).max(by: { $0.isOlder(than: $1) }) else {
             if answers.count >= answersMin { return .miss(guard: answers.map(\.1.guardStamp).max() ?? .zero) }
             return askMore(max(scheme.votersMin, answersMin) - answers.count, isWaiting, otherwise: .noQuorum)
@@ -154,7 +154,7 @@ package struct QuorumRead: Sendable {
     private func missed(_ answers: Int, _ highest: Stamp) -> Step { answers >= answersMin ? .miss(guard: highest) : .noQuorum }
 
     private mutating func askMore(_ count: Int, _ isWaiting: Bool, otherwise: Step) -> Step {
-        let waiting = voters.count { if case .asked = $0 { true } else { false } }
+        let waiting = voters.count { $0 == .asked }
         if waiting >= count { return .wait }
         let more = take(count - waiting)
         if more.isEmpty { return isWaiting ? .wait : otherwise }

@@ -33,12 +33,3 @@ struct SlotQueue: Sendable {
         return true
     }
 }
-
-extension SortedMap<PeerID, SlotQueue> {
-    mutating func append(_ slot: Slot, to peer: PeerID) {
-        if change(peer, { $0.append(slot) }) != nil { return }
-        var queue = SlotQueue()
-        queue.append(slot)
-        self[peer] = queue
-    }
-}

@@ -24,14 +24,7 @@ extension VoterMachine {
     }
 
     /// Slots for which this peer keeps entries or lists only until all of their voters vote.
-    private var unfinished: SlotSet {
-        var lost = held
-        lost.subtract(mine)
-        lost.formUnion(listed)
-        lost.subtract(silent)
-        lost.subtract(left)
-        return lost
-    }
+    private var unfinished: SlotSet { held.subtracting(mine).union(listed).subtracting(silent).subtracting(left) }
 
     /// Drops what is kept for a slot if all of its voters vote. This should happen promptly, because every list that is still open at the
     /// next placement change makes that change slower.
@@ -48,8 +41,7 @@ extension VoterMachine {
 
     mutating func queryAnswered(by peer: PeerID, asked slots: SlotSet, _ answer: Answer, _ effects: inout [Effect]) {
         guard case .sealed(let answer) = answer else { return }
-        if told[peer] == nil { told[peer] = Told() }
-        told.change(peer) { $0.voting.formUnion(answer.voting.intersection(slots)) }
+        told.change(peer, default: Told()) { $0.voting.formUnion(answer.voting.intersection(slots)) }
         for slot in answer.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
     }
 

@@ -7,7 +7,7 @@ extension VoterMachine {
     mutating func fetch(_ slot: Slot, from peers: [PeerID], _ effects: inout [Effect]) {
         if peers.isEmpty { return vote(slot) }
         sourcesLeft[slot.index] = UInt8(clamping: peers.count)
-        for peer in peers { sources.append(slot, to: peer) }
+        for peer in peers { sources.change(peer, default: SlotQueue()) { $0.append(slot) } }
     }
 
     mutating func stopFetching(_ slots: SlotSet) {

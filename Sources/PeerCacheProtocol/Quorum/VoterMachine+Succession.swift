@@ -9,9 +9,8 @@ extension VoterMachine {
         if slots.isEmpty { return }
         told.updateAll { _, told in told.sealed.subtract(slots) }
         for id in calls.keys {  // each entry by itself: the order does not matter
-            guard case .seal(let peer, var asked) = calls[id] else { continue }
-            asked.subtract(slots)
-            calls[id] = .seal(peer, asked)
+            guard case .seal(let peer, let asked) = calls[id] else { continue }
+            calls[id] = .seal(peer, asked.subtracting(slots))
         }
         stopFetching(slots)
         for slot in slots.slots {
@@ -49,11 +48,10 @@ extension VoterMachine {
 
     mutating func ask(_ effects: inout [Effect]) {
         for peer in toAsk.keys {
-            guard retryAt[peer].map({ $0 <= now }) ?? true, var slots = toAsk[peer] else { continue }
+            guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = toAsk[peer] else { continue }
             // Each answer can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
             if isSealing(peer) { continue }
-            slots.subtract(voting)
-            let all = slots.intersection(mine).slots
+            let all = slots.subtracting(voting).intersection(mine).slots
             for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
                 let part = all[start..<min(all.count, start + Seal.slotsMax)]
                 var groups = ListGroups()
@@ -80,9 +78,7 @@ extension VoterMachine {
             retryAt[peer] = now + configuration.retryAfter
             return
         }
-        var founded = answer.voting
-        founded.subtract(answer.founding)
-        founded.formUnion(answer.founded)
+        let founded = answer.voting.subtracting(answer.founding).union(answer.founded)
         self.founded.formUnion(founded.intersection(slots))
         note(answer, of: peer, about: slots, &effects)
         for slot in slots.slots where mine.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }

@@ -157,17 +157,11 @@ package struct VoterMachine: Sendable {
     /// Slots in whose lists this peer is, and on which it does not vote.
     package var silentCount: Int { mine.count - voting.count }
 
-    var silent: SlotSet {
-        var silent = mine
-        silent.subtract(voting)
-        return silent
-    }
+    var silent: SlotSet { mine.subtracting(voting) }
 
     /// Slots that this peer lost and whose new voters do not all vote yet. O(slots).
     package var owedCount: Int {
-        var lost = held
-        lost.subtract(mine)
-        return placement.isEmpty ? 0 : lost.count  // nobody would take it
+        placement.isEmpty ? 0 : held.subtracting(mine).count  // nobody would take it
     }
 
     /// Something is under way that wants ticks every few milliseconds.
@@ -255,8 +249,7 @@ package struct VoterMachine: Sendable {
         since = max(since, seal.since)
         answer.since = since
         answer.founded = founded.intersection(seal.slots)
-        answer.empty = seal.slots
-        answer.empty.subtract(held)
+        answer.empty = seal.slots.subtracting(held)
         answer.founding = founding.intersection(answer.voting)
         var groups = ListGroups()
         for slot in seal.slots.slots {
@@ -275,11 +268,7 @@ package struct VoterMachine: Sendable {
             }
         }
         let mayFound = present.count + 1 >= configuration.minimumPeers
-        if mayFound {
-            var slots = seal.slots
-            slots.subtract(founded)
-            mayBeOpen.formUnion(slots)
-        }
+        if mayFound { mayBeOpen.formUnion(seal.slots.subtracting(founded)) }
         var changed = SlotSet()
         for open in seal.lists {
             for slot in open.slots where seal.slots.contains(slot) {

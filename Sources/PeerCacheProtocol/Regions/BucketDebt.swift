@@ -18,11 +18,7 @@ package struct BucketDebt: Sendable {
     package var oldest: Int64? { telling.flatMap { $0.new.isEmpty ? nil : $0.since } ?? (owed.isEmpty ? nil : owedSince) }
 
     /// Whatever is still to be told.
-    package var all: BucketSet {
-        var all = owed
-        for part in [again, later, telling?.new, telling?.old].compactMap(\.self) { all.formUnion(part) }
-        return all
-    }
+    package var all: BucketSet { [again, later, telling?.new, telling?.old].compactMap(\.self).reduce(owed) { $0.union($1) } }
 
     /// Whether the region has never been told of a bucket.
     package func owes(_ bucket: BucketIndex) -> Bool { owed.contains(bucket) || telling?.new.contains(bucket) == true }

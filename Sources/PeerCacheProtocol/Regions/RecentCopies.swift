@@ -15,11 +15,7 @@ package struct RecentCopies: Sendable {
 
     package init() {}
 
-    package var buckets: BucketSet {
-        var buckets = latest.buckets
-        buckets.formUnion(before.buckets)
-        return buckets
-    }
+    package var buckets: BucketSet { latest.buckets.union(before.buckets) }
 
     package mutating func insert(_ bucket: BucketIndex) { latest.buckets.insert(bucket) }
 

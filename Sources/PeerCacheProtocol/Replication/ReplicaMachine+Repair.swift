@@ -98,7 +98,7 @@ extension ReplicaMachine {
     private mutating func lookAgain(_ effects: inout [Effect]) {
         var due = SortedMap<PeerID, [BucketIndex]>()
         for suspect in suspects where !suspect.isCertain && suspect.dueAt <= now {
-            if due.change(suspect.peer, { $0.append(suspect.bucket) }) == nil { due[suspect.peer] = [suspect.bucket] }
+            due.change(suspect.peer, default: []) { $0.append(suspect.bucket) }
         }
         let time = now
         suspects.removeAll { !$0.isCertain && $0.dueAt <= time }
@@ -124,9 +124,5 @@ extension SortedMap<PeerID, SlotSet> {
     /// In place: a set of slots is 2 KiB, and there are many slots.
     mutating func insert(_ slot: Slot, for peer: PeerID) {
         if change(peer, { $0.insert(slot) }) == nil { self[peer] = SlotSet([slot]) }
-    }
-
-    mutating func insert(_ slots: SlotSet, for peer: PeerID) {
-        if change(peer, { $0.formUnion(slots) }) == nil { self[peer] = slots }
     }
 }

@@ -41,8 +41,7 @@ extension ReplicaMachine {
         stopPolling(about: slot)
         (states[slot].awaitedRank, states[slot].call) = (rank, nil)
         guard let member = awaitedMember(of: slot) else { return }
-        if !polls.contains(member) { polls[member] = OwnerPoll() }
-        polls.change(member) { $0.slots.insert(slot) }
+        polls.change(member, default: OwnerPoll()) { $0.slots.insert(slot) }
     }
 
     mutating func stopPolling(about slot: Slot) {
@@ -132,7 +131,8 @@ extension ReplicaMachine {
     /// The missed writes that their replicas have not acknowledged yet.
     var unacknowledgedMisses: SortedMap<PeerID, SlotSet> {
         var all = missed
-        for case .missed(let peer, let slots) in calls.values { all.insert(slots, for: peer) }  // The order does not matter.
+        // The order does not matter.
+        for case .missed(let peer, let slots) in calls.values { all.change(peer, default: SlotSet()) { $0.formUnion(slots) } }
         return all
     }
 

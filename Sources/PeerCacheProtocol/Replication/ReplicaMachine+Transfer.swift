@@ -64,8 +64,7 @@ extension ReplicaMachine {
         }
         (states[slot].plan, states[slot].call) = (plan, nil)
         let isOwned = states[slot].rank == 0
-        if !sources.contains(step.source) { sources[step.source] = Source() }
-        sources.change(step.source) { if isOwned { $0.owned.insert(slot) } else { $0.replicated.insert(slot) } }
+        sources.change(step.source, default: Source()) { if isOwned { $0.owned.insert(slot) } else { $0.replicated.insert(slot) } }
     }
 
     mutating func advanceTransfers(_ effects: inout [Effect]) {
