@@ -27,7 +27,7 @@ package struct Stamp: Hashable, Comparable, Sendable {
     }
 
     /// Milliseconds since 1970 at which it was minted.
-    @inlinable package var milliseconds: UInt64 { clock >> 16 }
+    @inlinable package var milliseconds: UInt64 { HybridLogicalClock.milliseconds(of: clock) }
 
     @inlinable package static func < (left: Stamp, right: Stamp) -> Bool {
         left.clock != right.clock ? left.clock < right.clock : left.origin < right.origin

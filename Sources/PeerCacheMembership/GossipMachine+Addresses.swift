@@ -87,7 +87,8 @@ extension GossipMachine {
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
         var dead: [Member] = [], young: [Member] = []
         for member in members.values where member.status == .dead && !taken.contains(member.record.address) {
-            let age = Duration.milliseconds(Int64(clamping: (now.hlc >> 16) - min(now.hlc, member.since) >> 16))
+            let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
+            let age = Duration.milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
             if age >= configuration.retryFastFor, !withOld { continue }
             if age >= Self.unlistedRetryFor, !places.isEmpty, places[member.record.address] == nil { continue }
             guard links[member.record.id] == nil, canDial(member.record.address) else { continue }

@@ -37,7 +37,7 @@ extension GossipMachine {
     /// known that has had time to finish its own search.
     package var isSearching: Bool {
         if let solitude { return solitude.isSearching }
-        let searchClock = UInt64(configuration.searchMax.millisecondsRoundedUp) << 16
+        let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchMax.millisecondsRoundedUp))
         return stage == .joined && hasAddressesToTry
             && !members.values.contains { $0.record.id != me.id && $0.status.isPresent && $0.record.started &+ searchClock < now.hlc }
     }

@@ -152,8 +152,8 @@ extension GossipMachine {
 
     /// The departed are kept for whole hours of HLC time, so that peers whose clocks differ a little forget the same ones.
     mutating func moveCutoff() {
-        let hours = (now.hlc >> 16) / 3_600_000
-        let cutoff = hours > configuration.departedHours ? ((hours - configuration.departedHours) * 3_600_000) << 16 : 0
+        let hours = now.clusterMilliseconds / 3_600_000
+        let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)
         guard cutoff > departedCutoff else { return }
         departedCutoff = cutoff
         for member in departed() where member.since < cutoff { forget(member) }

@@ -82,7 +82,7 @@ package struct ClusterTime: Sendable {
     package mutating func hear(_ reading: UInt64, at now: Int64) -> Bool {
         let mine = milliseconds(at: now), milliseconds = now / 1_000_000
         guard hybrid.merge(reading, wallMilliseconds: mine, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
-        let ahead = Int64(clamping: reading >> 16) &- Int64(clamping: mine)
+        let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: mine)
         let step = min(ahead, (milliseconds &- followedAt) / 1000, Self.stepMillisecondsMax)
         if step > 0 { (offset, followedAt) = (offset &+ step, milliseconds) }
         return true
@@ -97,7 +97,7 @@ package struct ClusterTime: Sendable {
     package mutating func meet(
         _ peer: PeerID, _ reading: UInt64, weight theirWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
     ) -> Verdict {
-        let mine = milliseconds(at: now), theirs = reading >> 16, own = weight(members: members, at: now)
+        let mine = milliseconds(at: now), theirs = HybridLogicalClock.milliseconds(of: reading), own = weight(members: members, at: now)
         let isAhead = Self.isApart(theirs, above: mine), isBehind = Self.isApart(mine, above: theirs &+ delay)
         guard theirs > 0, isAhead || isBehind else {
             _ = hear(reading, at: now)

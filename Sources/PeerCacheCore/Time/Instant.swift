@@ -11,6 +11,9 @@ package struct Instant: Hashable, Comparable, Sendable {
         self.hlc = hlc
     }
 
+    /// The milliseconds since 1970 of ``hlc``.
+    @inlinable package var clusterMilliseconds: UInt64 { HybridLogicalClock.milliseconds(of: hlc) }
+
     package static let zero = Instant(nanoseconds: 0)
 
     /// Saturates instead of overflowing. The HLC reading is kept.

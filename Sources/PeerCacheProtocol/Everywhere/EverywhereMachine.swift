@@ -229,8 +229,8 @@ package struct EverywhereMachine: Sendable {
     /// Whether it is this instance's turn to load: the leader's at once, the others' one after the other if that brings nothing.
     private func isDue(_ now: Instant) -> Bool {
         guard let me = members?.me, let turn = ranked.firstIndex(of: me) else { return false }
-        let patience = Int64(turn) * Self.turnNanoseconds
-        guard held == .zero else { return held.milliseconds + refreshMilliseconds + UInt64(patience / 1_000_000) <= now.hlc >> 16 }
+        let patience = Int64(turn) * Self.turnNanoseconds, dueAt = held.milliseconds + refreshMilliseconds
+        guard held == .zero else { return dueAt + UInt64(patience / 1_000_000) <= now.clusterMilliseconds }
         return turn == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- patience >= searchEnds ?? .max
     }
 

@@ -192,8 +192,8 @@ extension SimulatedCluster {
     private func answer(to dialer: SimulatedPeer, by peer: SimulatedPeer) -> HandshakeAnswer {
         if dialer.isStranger != peer.isStranger { return .foreign(.cluster) }
         if dialer === peer { return .foreign(.isSelf) }
-        let theirs = dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)) >> 16
-        let mine = peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)) >> 16
+        let theirs = HybridLogicalClock.milliseconds(of: dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)))
+        let mine = HybridLogicalClock.milliseconds(of: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
         if max(theirs, mine) - min(theirs, mine) > 10_000 { return .foreign(.clock) }
         return .accepted(peer.machine.me)
     }

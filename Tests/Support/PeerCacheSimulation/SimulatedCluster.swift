@@ -128,7 +128,7 @@ package final class SimulatedCluster {
         var record = MemberRecord(id: id, address: advertised ?? Self.address(seat))
         record.name = name ?? "peer-\(seat)"
         if scenario.zones > 0 { record.zone = "zone-\(seat % scenario.zones)" }
-        record.hlc = wallMilliseconds(seat) << 16
+        record.hlc = HybridLogicalClock.reading(atMilliseconds: wallMilliseconds(seat))
         do {
             let machine = try GossipMachine(scenario.configuration, me: record, seed: random.next())
             let peer = SimulatedPeer(

@@ -232,7 +232,7 @@ package struct SimulatedQuorum {
 
     func reading(_ index: Int) -> UInt64 { peers[index].clock.reading(wallMilliseconds: wall(index)) }
 
-    func tick(_ index: Int) -> Tick { Tick(milliseconds: reading(index) >> 16) }
+    func tick(_ index: Int) -> Tick { Tick(milliseconds: HybridLogicalClock.milliseconds(of: reading(index))) }
 
     mutating func mint(_ index: Int, above stamp: Stamp) -> Stamp {
         Stamp(

@@ -8,7 +8,7 @@ extension SimulatedReplicas {
 
     func reading(_ index: Int) -> UInt64 { peers[index].clock.reading(wallMilliseconds: wall(index)) }
 
-    func tick(_ index: Int) -> Tick { Tick(milliseconds: reading(index) >> 16) }
+    func tick(_ index: Int) -> Tick { Tick(milliseconds: HybridLogicalClock.milliseconds(of: reading(index))) }
 
     func index(of id: PeerID) -> Int? { peers.firstIndex { $0.id == id } }
 
