@@ -76,11 +76,11 @@ struct FateTable: ~Copyable {
     var isResizeDue: Bool { table.isResizeDue(to: lines) }
 
     /// One step towards the right size. False when memory was refused.
-    mutating func resize<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) -> Bool {
+    mutating func resize(_ memory: some PolicyMemory) -> Bool {
         table.resize(to: lines, memory)
     }
 
-    mutating func removeAll<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) { table.removeAll(memory) }
+    mutating func removeAll(_ memory: some PolicyMemory) { table.removeAll(memory) }
 
     // MARK: Cells
 

@@ -67,9 +67,7 @@ package struct EvictionPolicy: ~Copyable {
     /// A new entry, in no list so far, with its hash and cost.
     /// - Parameter explicit: written by a caller, not filled after a miss: it need not compete.
     @inline(__always)
-    package mutating func inserted<Entries: PolicyEntries & ~Copyable>(
-        _ handle: UInt32, explicit: Bool, era: UInt8, _ entries: borrowing Entries
-    ) {
+    package mutating func inserted(_ handle: UInt32, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru:
             entries.setEra(handle, era)
@@ -80,7 +78,7 @@ package struct EvictionPolicy: ~Copyable {
 
     /// The entry was read. Nothing happens to one that is in no list.
     @inline(__always)
-    package mutating func hit<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, era: UInt8, _ entries: borrowing Entries) {
+    package mutating func hit(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
         case .lru:
@@ -92,9 +90,7 @@ package struct EvictionPolicy: ~Copyable {
     }
 
     /// The entry got another value. ``PolicyEntries/cost(_:)`` is the new one already.
-    package mutating func replaced<Entries: PolicyEntries & ~Copyable>(
-        _ handle: UInt32, costBefore: Int, explicit: Bool, era: UInt8, _ entries: borrowing Entries
-    ) {
+    package mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
         case .lru:
@@ -107,7 +103,7 @@ package struct EvictionPolicy: ~Copyable {
 
     /// The entry goes, for whatever reason. Nothing happens to one that is in no list.
     @inline(__always)
-    package mutating func removed<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    package mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
         case .lru: lru.remove(handle, entries)
@@ -116,7 +112,7 @@ package struct EvictionPolicy: ~Copyable {
     }
 
     /// An entry that comes from another policy of the same kind, out of the list with this number: it is neither used nor compared.
-    package mutating func taken<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, queue: UInt8, _ entries: borrowing Entries) {
+    package mutating func taken(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru: lru.pushFront(handle, entries)
         case .tinyLFU: tinyLFU.taken(handle, queue: queue, entries)
@@ -127,7 +123,7 @@ package struct EvictionPolicy: ~Copyable {
     package mutating func expectNothing() { tinyLFU.expectNothing() }
 
     /// An entry was copied to `handle` from another place, which is no longer in use.
-    package mutating func moved<Entries: PolicyEntries & ~Copyable>(to handle: UInt32, _ entries: borrowing Entries) {
+    package mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
         case .lru: lru.moved(to: handle, entries)
@@ -141,9 +137,7 @@ package struct EvictionPolicy: ~Copyable {
     ///   - incoming: cost of the entry that needs the room, 0 when memory is given away.
     ///   - spared: an entry that must stay, 0 when there is none.
     @inline(__always)
-    package mutating func victim<Entries: PolicyEntries & ~Copyable>(
-        incoming: Int, sparing spared: UInt32 = 0, era: UInt8, _ entries: borrowing Entries
-    ) -> UInt32 {
+    package mutating func victim(incoming: Int, sparing spared: UInt32 = 0, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         switch kind {
         case .lru: lru.last(sparing: spared, entries)
         case .tinyLFU: tinyLFU.victim(incoming: incoming, sparing: spared, era: era, entries)
@@ -164,12 +158,12 @@ package struct EvictionPolicy: ~Copyable {
 
     /// One step towards the right size, at most 16 KiB of memory and of copying. False when memory was refused: the old size stays.
     @discardableResult
-    package mutating func resize<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) -> Bool {
+    package mutating func resize(_ memory: some PolicyMemory) -> Bool {
         kind == .lru || tinyLFU.resize(memory)
     }
 
     /// Gives all memory back. Must be called before the policy goes; the policy stays usable.
-    package mutating func releaseMemory<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) {
+    package mutating func releaseMemory(_ memory: some PolicyMemory) {
         tinyLFU.removeAll(memory)
     }
 }

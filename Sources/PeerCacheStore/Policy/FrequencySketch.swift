@@ -64,13 +64,13 @@ struct FrequencySketch: ~Copyable {
     func isResizeDue(entries: Int) -> Bool { table.isResizeDue(to: Self.lines(entries)) }
 
     /// One step towards the size for `entries`. False when memory was refused.
-    mutating func resize<Memory: PolicyMemory & ~Copyable>(entries: Int, _ memory: borrowing Memory) -> Bool {
+    mutating func resize(entries: Int, _ memory: some PolicyMemory) -> Bool {
         guard table.resize(to: Self.lines(entries), memory) else { return false }
         halvingEnd = min(halvingEnd, table.lines)
         return true
     }
 
-    mutating func removeAll<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) {
+    mutating func removeAll(_ memory: some PolicyMemory) {
         table.removeAll(memory)
         increments = 0
         halvingEnd = 0

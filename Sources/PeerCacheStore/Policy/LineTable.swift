@@ -50,7 +50,7 @@ struct LineTable: ~Copyable {
     }
 
     /// One step towards `wanted` lines. False, and nothing has changed, when memory was refused.
-    mutating func resize<Memory: PolicyMemory & ~Copyable>(to wanted: Int, _ memory: borrowing Memory) -> Bool {
+    mutating func resize(to wanted: Int, _ memory: some PolicyMemory) -> Bool {
         let rounded = Self.rounded(wanted)
         if rounded <= lines {
             if isResizeDue(to: wanted) { removePiece(memory) }
@@ -61,7 +61,7 @@ struct LineTable: ~Copyable {
         return pieces == 0 ? addPiece(lines: lines, memory) : enlargePiece(lines: lines, memory)
     }
 
-    mutating func removeAll<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) {
+    mutating func removeAll(_ memory: some PolicyMemory) {
         while pieces > 0 { removePiece(memory) }
     }
 
@@ -75,7 +75,7 @@ struct LineTable: ~Copyable {
 
     // MARK: Steps
 
-    private mutating func addPiece<Memory: PolicyMemory & ~Copyable>(lines added: Int, _ memory: borrowing Memory) -> Bool {
+    private mutating func addPiece(lines added: Int, _ memory: some PolicyMemory) -> Bool {
         guard lines + added <= Int(Int32.max), enlargeDirectoryIfFull(memory), let directory else { return false }
         guard let piece = memory.allocateLines(bytes: added * Self.lineBytes) else {
             if pieces == 0 { removeDirectory(memory) }
@@ -88,7 +88,7 @@ struct LineTable: ~Copyable {
         return true
     }
 
-    private mutating func enlargePiece<Memory: PolicyMemory & ~Copyable>(lines wanted: Int, _ memory: borrowing Memory) -> Bool {
+    private mutating func enlargePiece(lines wanted: Int, _ memory: some PolicyMemory) -> Bool {
         guard let directory, let piece = memory.allocateLines(bytes: wanted * Self.lineBytes) else { return false }
         Words.copy(to: piece, from: directory[0], bytes: lines * Self.lineBytes)
         memory.deallocateLines(directory[0], bytes: lines * Self.lineBytes)
@@ -116,7 +116,7 @@ struct LineTable: ~Copyable {
         mask = count == 0 ? 0 : UInt32(truncatingIfNeeded: (2 << (Int.bitWidth - 1 - count.leadingZeroBitCount)) - 1)
     }
 
-    private mutating func removePiece<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) {
+    private mutating func removePiece(_ memory: some PolicyMemory) {
         guard let directory, pieces > 0 else { return }
         let removed = pieces == 1 ? lines : Self.pieceLines
         pieces -= 1
@@ -128,7 +128,7 @@ struct LineTable: ~Copyable {
 
     // MARK: Directory
 
-    private mutating func enlargeDirectoryIfFull<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) -> Bool {
+    private mutating func enlargeDirectoryIfFull(_ memory: some PolicyMemory) -> Bool {
         let pointerBytes = MemoryLayout<UnsafeMutableRawPointer>.stride
         guard pieces * pointerBytes == directoryBytes else { return true }
         let larger = max(64, directoryBytes * 2)
@@ -142,7 +142,7 @@ struct LineTable: ~Copyable {
         return true
     }
 
-    private mutating func removeDirectory<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) {
+    private mutating func removeDirectory(_ memory: some PolicyMemory) {
         if let directory { memory.deallocate(UnsafeMutableRawPointer(directory), bytes: directoryBytes) }
         directory = nil
         bytes -= directoryBytes

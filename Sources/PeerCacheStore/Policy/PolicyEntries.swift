@@ -2,7 +2,7 @@
 ///
 /// All calls are made under the lock of the list set. Functions instead of a reference to an entry, so that the store may keep words that
 /// readers without a lock look at as atomics.
-package protocol PolicyEntries: ~Copyable {
+package protocol PolicyEntries {
     /// The 32 bits of the key's hash that the entry holds.
     func hash(_ handle: UInt32) -> UInt32
     /// What the entry is charged with. Must not change while the entry is in a list, but for
@@ -38,7 +38,7 @@ package enum PolicyState {
     }
 }
 
-extension PolicyEntries where Self: ~Copyable {
+extension PolicyEntries {
     @inline(__always)
     func queue(_ handle: UInt32) -> UInt8 { state(handle) & PolicyState.queueMask }
 
@@ -55,7 +55,7 @@ extension PolicyEntries where Self: ~Copyable {
 }
 
 /// Memory of a policy beside the entries: its sketch. The caller counts it.
-package protocol PolicyMemory: ~Copyable {
+package protocol PolicyMemory {
     /// Memory for lines, aligned to 64 bytes, whatever it contains; nil when there is none left. Asked for 512 to 16,384 bytes.
     func allocateLines(bytes: Int) -> UnsafeMutableRawPointer?
     /// Takes back what ``allocateLines(bytes:)`` gave for the same number of bytes.
@@ -66,7 +66,7 @@ package protocol PolicyMemory: ~Copyable {
     func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int)
 }
 
-extension PolicyMemory where Self: ~Copyable {
+extension PolicyMemory {
     package func allocateLines(bytes: Int) -> UnsafeMutableRawPointer? { allocate(bytes: bytes) }
     package func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int) { deallocate(memory, bytes: bytes) }
 }

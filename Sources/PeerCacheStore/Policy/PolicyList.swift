@@ -11,7 +11,7 @@ package struct PolicyList {
     init(queue: UInt8) { self.queue = queue }
 
     @inline(__always)
-    mutating func pushFront<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    mutating func pushFront(_ handle: UInt32, _ entries: some PolicyEntries) {
         assert(entries.queue(handle) == 0)
         entries.setQueue(handle, queue)
         link(handle, entries)
@@ -20,7 +20,7 @@ package struct PolicyList {
     }
 
     /// As the next to go.
-    mutating func pushBack<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    mutating func pushBack(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard back != 0 else { return pushFront(handle, entries) }
         entries.setQueue(handle, queue)
         entries.setOlder(handle, 0)
@@ -32,7 +32,7 @@ package struct PolicyList {
     }
 
     @inline(__always)
-    mutating func remove<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    mutating func remove(_ handle: UInt32, _ entries: some PolicyEntries) {
         assert(entries.queue(handle) == queue)
         unlink(handle, entries)
         entries.setQueue(handle, 0)
@@ -41,7 +41,7 @@ package struct PolicyList {
     }
 
     @inline(__always)
-    mutating func moveToFront<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    mutating func moveToFront(_ handle: UInt32, _ entries: some PolicyEntries) {
         assert(entries.queue(handle) == queue)
         guard handle != front else { return }
         unlink(handle, entries)
@@ -50,7 +50,7 @@ package struct PolicyList {
 
     /// The oldest but `spared`; 0 when there is none.
     @inline(__always)
-    func last<Entries: PolicyEntries & ~Copyable>(sparing spared: UInt32, _ entries: borrowing Entries) -> UInt32 {
+    func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 {
         back == spared && back != 0 ? entries.newer(back) : back
     }
 
@@ -58,14 +58,14 @@ package struct PolicyList {
     mutating func costChanged(by difference: Int) { cost &+= difference }
 
     /// An entry was copied to `handle`: tell its neighbours.
-    mutating func moved<Entries: PolicyEntries & ~Copyable>(to handle: UInt32, _ entries: borrowing Entries) {
+    mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
         let (newer, older) = (entries.newer(handle), entries.older(handle))
         if newer != 0 { entries.setOlder(newer, handle) } else { front = handle }
         if older != 0 { entries.setNewer(older, handle) } else { back = handle }
     }
 
     @inline(__always)
-    private mutating func link<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    private mutating func link(_ handle: UInt32, _ entries: some PolicyEntries) {
         entries.setNewer(handle, 0)
         entries.setOlder(handle, front)
         if front != 0 { entries.setNewer(front, handle) } else { back = handle }
@@ -73,7 +73,7 @@ package struct PolicyList {
     }
 
     @inline(__always)
-    private mutating func unlink<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    private mutating func unlink(_ handle: UInt32, _ entries: some PolicyEntries) {
         let (newer, older) = (entries.newer(handle), entries.older(handle))
         if newer != 0 { entries.setOlder(newer, older) } else { front = older }
         if older != 0 { entries.setNewer(older, newer) } else { back = newer }

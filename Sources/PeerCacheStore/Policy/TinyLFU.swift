@@ -34,9 +34,7 @@ struct TinyLFU: ~Copyable {
 
     // MARK: Events
 
-    mutating func inserted<Entries: PolicyEntries & ~Copyable>(
-        _ handle: UInt32, explicit: Bool, era: UInt8, _ entries: borrowing Entries
-    ) {
+    mutating func inserted(_ handle: UInt32, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         entries.setEra(handle, era)
         entries.setState(handle, explicit ? PolicyState.admitted : 0, mask: PolicyState.admitted | PolicyState.frequencyMask)
         sketch.add(1, to: entries.hash(handle))
@@ -51,8 +49,7 @@ struct TinyLFU: ~Copyable {
     }
 
     @inline(__always)
-    private mutating func detectShift<Entries: PolicyEntries & ~Copyable>(inserting hash: UInt32, era: UInt8, _ entries: borrowing Entries)
-    {
+    private mutating func detectShift(inserting hash: UInt32, era: UInt8, _ entries: some PolicyEntries) {
         guard RejectedKeys.isSampled(hash, entries: count) else { return }
         shift.inserted()
         guard let age = rejected.age(hash, era: era), main.back != 0 else { return }
@@ -65,7 +62,7 @@ struct TinyLFU: ~Copyable {
 
     /// Only hits that change the entry count, as readers tell of no others.
     @inline(__always)
-    mutating func hit<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    mutating func hit(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard let state = PolicyState.afterHit(entries.state(handle)) else { return }
         entries.setState(handle, state, mask: PolicyState.frequencyMask)
         climber.hit(entries: count)
@@ -74,9 +71,7 @@ struct TinyLFU: ~Copyable {
         }
     }
 
-    mutating func replaced<Entries: PolicyEntries & ~Copyable>(
-        _ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: borrowing Entries
-    ) {
+    mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: some PolicyEntries) {
         let difference = entries.cost(handle) &- costBefore
         if entries.queue(handle) == window.queue {
             window.costChanged(by: difference)
@@ -89,16 +84,16 @@ struct TinyLFU: ~Copyable {
     }
 
     @inline(__always)
-    mutating func removed<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
         if entries.queue(handle) == window.queue { window.remove(handle, entries) } else { main.remove(handle, entries) }
     }
 
-    mutating func taken<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, queue: UInt8, _ entries: borrowing Entries) {
+    mutating func taken(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         if queue == window.queue { window.pushFront(handle, entries) } else { main.pushFront(handle, entries) }
         capacity = max(capacity, cost)
     }
 
-    mutating func moved<Entries: PolicyEntries & ~Copyable>(to handle: UInt32, _ entries: borrowing Entries) {
+    mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
         if entries.queue(handle) == window.queue { window.moved(to: handle, entries) } else { main.moved(to: handle, entries) }
     }
 
@@ -106,9 +101,7 @@ struct TinyLFU: ~Copyable {
 
     /// The entry to drop; 0 when there is none but `spared`. O(256).
     /// - Parameter incoming: cost of the entry that needs the room, 0 when there is none.
-    mutating func victim<Entries: PolicyEntries & ~Copyable>(
-        incoming: Int, sparing spared: UInt32, era: UInt8, _ entries: borrowing Entries
-    ) -> UInt32 {
+    mutating func victim(incoming: Int, sparing spared: UInt32, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         capacity = min(capacity, cost &+ incoming)
         let windowMax = windowCostMax
         var looks = 0
@@ -146,9 +139,7 @@ struct TinyLFU: ~Copyable {
 
     /// Puts an entry that was used since its last turn to the front again.
     @inline(__always)
-    private mutating func turn<Entries: PolicyEntries & ~Copyable>(
-        _ handle: UInt32, era: UInt8, _ entries: borrowing Entries
-    ) -> Bool {
+    private mutating func turn(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) -> Bool {
         let frequency = entries.frequency(handle)
         guard frequency > 0 else { return false }
         sketch.add(UInt64(frequency), to: entries.hash(handle))
@@ -159,21 +150,19 @@ struct TinyLFU: ~Copyable {
     }
 
     /// Explicit writes need not compete: there may be no loader that could bring them back.
-    private func isAdmitted<Entries: PolicyEntries & ~Copyable>(
-        _ candidate: UInt32, insteadOf other: UInt32, _ entries: borrowing Entries
-    ) -> Bool {
+    private func isAdmitted(_ candidate: UInt32, insteadOf other: UInt32, _ entries: some PolicyEntries) -> Bool {
         entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(other, entries)
     }
 
-    private func uses<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) -> Int {
+    private func uses(_ handle: UInt32, _ entries: some PolicyEntries) -> Int {
         sketch.frequency(entries.hash(handle)) &+ Int(entries.frequency(handle))
     }
 
-    private func hasRoom<Entries: PolicyEntries & ~Copyable>(for handle: UInt32, _ entries: borrowing Entries) -> Bool {
+    private func hasRoom(for handle: UInt32, _ entries: some PolicyEntries) -> Bool {
         main.cost &+ entries.cost(handle) <= capacity &- windowCostMax
     }
 
-    private mutating func moveToMain<Entries: PolicyEntries & ~Copyable>(_ handle: UInt32, _ entries: borrowing Entries) {
+    private mutating func moveToMain(_ handle: UInt32, _ entries: some PolicyEntries) {
         window.remove(handle, entries)
         entries.setState(handle, 0, mask: PolicyState.admitted)
         main.pushFront(handle, entries)
@@ -187,9 +176,9 @@ struct TinyLFU: ~Copyable {
     @inline(__always)
     var isResizeDue: Bool { sketch.isResizeDue(entries: max(entriesExpected, count)) }
 
-    mutating func resize<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) -> Bool {
+    mutating func resize(_ memory: some PolicyMemory) -> Bool {
         sketch.resize(entries: max(entriesExpected, count), memory)
     }
 
-    mutating func removeAll<Memory: PolicyMemory & ~Copyable>(_ memory: borrowing Memory) { sketch.removeAll(memory) }
+    mutating func removeAll(_ memory: some PolicyMemory) { sketch.removeAll(memory) }
 }
