@@ -118,6 +118,8 @@ struct EntryRef {
     }
 
     var stamp: Stamp { Stamp(clock: clock, origin: origin) }
+    /// The lower half of its hash is zero, because the store does not keep it.
+    var id: KeyID { KeyID(hash: UInt64(hash) << 32, cache: CacheIndex(cache)) }
     var slot: Int { Int(hash >> 18) }
 
     var info: EntryInfo {

@@ -102,8 +102,7 @@ extension Shard {
             recount.items[Int(layout.lastClass)] += 1
         }
         if layout.isChain != state.isChain { recount.problem = "entry \(handle) has the wrong layout" }
-        let id = KeyID(hash: UInt64(entry.hash) << 32, cache: CacheIndex(entry.cache))
-        if find(id, key(entry)) != handle { recount.problem = "entry \(handle) is not found by its key" }
+        if find(entry.id, key(entry)) != handle { recount.problem = "entry \(handle) is not found by its key" }
         if !slots.isHeld(entry.slot) { recount.problem = "entry \(handle) lies in an absent slot" }
     }
 

@@ -11,40 +11,35 @@ extension Shard {
         let last = UInt32(truncatingIfNeeded: bucket.index) << 15 | 0x7FFF
         var start: UInt32? = last & ~0x7FFF
         while let from = start, from <= last {
-            start = withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
-                let (found, next) = gather(bucket.slot, from: from, into: handles)
-                let count = dropUnreadable(handles, found, now: now)
-                var part = UnsafeMutableBufferPointer(rebasing: handles[..<count])
+            start = index.withHandles(ofSlot: bucket.slot, from: from) { handles in
+                var part = UnsafeMutableBufferPointer(rebasing: handles[..<dropUnreadable(handles, now: now)])
                 part.sort { entries[$0].hash < entries[$1].hash }
                 for handle in part where entries[handle].hash <= last {
                     let entry = entries[handle]
                     if !entry.info.isTombstone, Int(entry.contentBytes) > valueBytesMax() {
-                        let id = KeyID(hash: UInt64(entry.hash) << 32, cache: CacheIndex(entry.cache))
-                        body(id, key(entry), infoWithVersion(entry), nil)
+                        body(entry.id, key(entry), infoWithVersion(entry), nil)
                     } else {
                         visit(entry) { body($0, $1, $2, $3) }
                     }
                 }
-                return next
             }
         }
         return slots.floor(bucket)
     }
 
     private func visit(_ entry: EntryRef, _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void) {
-        let id = KeyID(hash: UInt64(entry.hash) << 32, cache: CacheIndex(entry.cache))
-        if let content = contiguousContent(entry) { return body(id, key(entry), entry.info, content) }
+        if let content = contiguousContent(entry) { return body(entry.id, key(entry), entry.info, content) }
         withUnsafeTemporaryAllocation(byteCount: Int(entry.contentBytes), alignment: 16) { buffer in
             if let start = buffer.baseAddress { copyContent(entry, 0..<buffer.count, to: start) }
-            body(id, key(entry), entry.info, UnsafeRawBufferPointer(buffer))
+            body(entry.id, key(entry), entry.info, UnsafeRawBufferPointer(buffer))
         }
     }
 
     /// Drops dead and cleared entries among these, and moves the others to the front.
     /// - Returns: how many are left.
-    private mutating func dropUnreadable(_ handles: UnsafeMutableBufferPointer<UInt32>, _ count: Int, now: Tick) -> Int {
+    private mutating func dropUnreadable(_ handles: UnsafeMutableBufferPointer<UInt32>, now: Tick) -> Int {
         var kept = 0
-        for handle in handles[..<count] {
+        for handle in handles {
             let isDead = entries[handle].isDead(at: now)
             if isDead || isCleared(entries[handle]) {
                 drop(handle, isDead ? .expired : .cleared)
@@ -53,7 +48,7 @@ extension Shard {
                 kept += 1
             }
         }
-        if kept < count { publishAge() }
+        if kept < handles.count { publishAge() }
         return kept
     }
 }

@@ -170,12 +170,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     mutating func forgetEntries(_ slot: Int, where isGone: (UInt16) -> Bool) {
         var cursor: UInt32? = UInt32(slot) << 18
         while let start = cursor {
-            cursor = withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
-                let (count, next) = gather(slot, from: start, into: handles)
-                for handle in handles[..<count] where isGone(entries[handle].cache) {
-                    remove(handle, isInWheel: entries[handle].state.expires)
-                }
-                return next
+            cursor = index.withHandles(ofSlot: slot, from: start) { handles in
+                for handle in handles where isGone(entries[handle].cache) { remove(handle, isInWheel: entries[handle].state.expires) }
             }
         }
         entering.end(slot, where: isGone)
@@ -185,30 +181,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     /// Whether a slot has neither entries nor floors. O(entries of its first blocks).
     func isBlank(_ slot: Int) -> Bool {
         guard slots.hasNoFloor(slot) else { return false }
-        return withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
-            var cursor: UInt32? = UInt32(slot) << 18
-            while let start = cursor {
-                let (count, next) = gather(slot, from: start, into: handles)
-                if count > 0 { return false }
-                cursor = next
-            }
-            return true
-        }
-    }
-
-    /// The entries of a slot in the block of this hash, from the hash on, in no order.
-    /// - Returns: how many, and the first hash of the slot beyond the block; nil: the block was the last.
-    func gather(_ slot: Int, from hash: UInt32, into handles: UnsafeMutableBufferPointer<UInt32>) -> (Int, next: UInt32?) {
-        let place = index.place(hash)
-        var count = 0
-        index.forEach(in: place.word) { handle in
-            let found = entries[handle].hash
-            guard found >= hash, Int(found >> 18) == slot else { return }
-            handles[count] = handle
-            count += 1
-        }
-        let next = index.end(of: place, hash)
-        return (count, Int(next >> 18) == slot ? UInt32(truncatingIfNeeded: next) : nil)
+        var cursor: UInt32? = UInt32(slot) << 18, isEmpty = true
+        while isEmpty, let start = cursor { cursor = index.withHandles(ofSlot: slot, from: start) { isEmpty = $0.isEmpty } }
+        return isEmpty
     }
 }
 

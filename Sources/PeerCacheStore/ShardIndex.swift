@@ -205,15 +205,26 @@ struct ShardIndex {
 
     /// Calls `body` with a copy of the block's handles, so that it may change the index.
     @inline(__always)
-    func withHandles<Result>(in block: IndexWord, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result) -> Result {
+    func withHandles<Result>(
+        in block: IndexWord, where isWanted: (UInt32) -> Bool = { _ in true }, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
+    ) -> Result {
         withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
             var count = 0
             forEach(in: block) { handle in
+                guard isWanted(handle) else { return }
                 handles[count] = handle
                 count += 1
             }
             return body(UnsafeMutableBufferPointer(rebasing: handles[..<count]))
         }
+    }
+
+    /// Calls `body` with the entries of a slot that are in the block of `hash`, from that hash on and in no order.
+    /// - Returns: The first hash of the slot beyond the block, or nil if the block was its last.
+    func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
+        let place = place(hash), next = end(of: place, hash)
+        withHandles(in: place.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
+        return Int(next >> 18) == slot ? UInt32(truncatingIfNeeded: next) : nil
     }
 
     func count(_ block: IndexWord) -> Int {
