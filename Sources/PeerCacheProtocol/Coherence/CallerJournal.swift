@@ -1,8 +1,8 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Writes that a caller made and that only the keys' owner is known to have. If the owner dies before another holder has them, the caller tells
-/// the next owner to drop what it has of these keys if that is older. So a crash loses values, but brings no older ones back. Bounded.
+/// A bounded record of a caller's writes that may not be replicated yet. If an owner dies before replicating a write, the caller asks its
+/// successor to remove older values of the key. A crash can therefore lose a value, but cannot bring back an older one.
 package struct CallerJournal: Sendable {
     package struct Entry: Sendable, Hashable {
         package var cache: CacheIndex
@@ -15,7 +15,7 @@ package struct CallerJournal: Sendable {
             self.stamp = stamp
         }
 
-        /// In bytes, as charged.
+        /// The number of bytes that the entry counts against the journal's limit.
         var cost: Int { key.count + 64 }
     }
     private var byOwner: [PeerID: [Entry]] = [:]
@@ -30,22 +30,21 @@ package struct CallerJournal: Sendable {
         self.bytesMax = bytesMax
     }
 
-    /// Whether the writes of a cache need entries. A replica that has not confirmed a write may become the owner with an older value.
+    /// Whether a cache's writes must be journaled. A replica that has not acknowledged a write may become the owner with an older value.
     package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
 
-    /// Whether an owner's acknowledgement ends the replay of an entry. If the caller is a member without a lease, that owner may be cut
-    /// off together with it, so the successor has to be told as well.
+    /// Whether an owner's acknowledgement ends the replay of an entry. If the caller is a member without a lease, that owner may be on the
+    /// same side of a partition, so the entry must also be replayed to its successor.
     package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
 
-    /// Owners of entries, in id order, which goes on at its beginning.
-    /// - Parameter last: the order begins behind this one; nil: with the lowest id.
+    /// Returns the owners that have entries, in ID order and wrapping around. The order starts after `last`, or at the lowest ID.
     package func owners(after last: PeerID?) -> [PeerID] {
         let owners = byOwner.keys.sorted()
         guard let last, let first = owners.firstIndex(where: { $0 > last }) else { return owners }
         return Array(owners[first...] + owners[..<first])
     }
 
-    /// False: there is no room.
+    /// Adds an entry. Returns `false` if the journal is full.
     package mutating func note(_ entry: Entry, at owner: PeerID) -> Bool {
         guard count < countMax, cost + entry.cost <= bytesMax else { return false }
         byOwner[owner, default: []].append(entry)
@@ -54,21 +53,20 @@ package struct CallerJournal: Sendable {
         return true
     }
 
-    /// Other holders have the owner's writes up to this clock. O(entries of the owner).
+    /// Removes the entries that `owner` has replicated, up to the given clock reading. This is linear in the owner's number of entries.
     package mutating func copied(through clock: UInt64, by owner: PeerID) {
         guard let entries = take(of: owner) else { return }
         for entry in entries where entry.stamp.clock > clock { _ = note(entry, at: owner) }
     }
 
-    /// Takes out the entries that have to be replayed: those of owners that are gone, and all of them if this peer's own lease has lapsed.
-    /// The owner may then be on the same side of a partition, and the majority continues without its last writes.
+    /// Removes and returns the entries to replay, which are those of departed owners. If this peer's lease has lapsed, it returns all
+    /// entries, because their owners may be on the same side of a partition while the majority continues without their last writes.
     package mutating func takeEntriesToReplay(holdsLease: Bool, generation: UInt64, isPresent: (PeerID) -> Bool) -> [Entry] {
         let hasLapsed = !holdsLease || generation != leaseGeneration
         leaseGeneration = generation
         return owners(after: nil).filter { hasLapsed || !isPresent($0) }.flatMap { take(of: $0) ?? [] }
     }
 
-    /// Takes out the entries of an owner.
     package mutating func take(of owner: PeerID) -> [Entry]? {
         guard let entries = byOwner.removeValue(forKey: owner) else { return nil }
         count -= entries.count

@@ -1,14 +1,14 @@
-/// Whether everything has arrived that one owner told this peer about its near copies. Owners number what they tell each receiver.
+/// Lets the near cache detect lost invalidations from one owner. An owner numbers the invalidations that it sends to each peer.
 package struct InvalidationSequence: Sendable {
-    /// Highest number that was seen; nil: nothing was shared yet, so nothing can be missed.
+    /// The highest number seen so far. It is `nil` until the owner has shared a value, because no invalidation can be missed before that.
     private var last: UInt64?
 
     package init() {}
 
-    /// A message came. False: one before it is missing.
+    /// Records an invalidation. Returns `false` if an earlier one is missing.
     package mutating func received(_ number: UInt64) -> Bool { advance(to: number, isOwnNumber: true) }
 
-    /// An answer came that was given after `number` had been told. False: a message is missing.
+    /// Records a response that the owner sent after the invalidation `number`. Returns `false` if an invalidation is missing.
     package mutating func expect(_ number: UInt64) -> Bool { advance(to: number, isOwnNumber: false) }
 
     private mutating func advance(to number: UInt64, isOwnNumber: Bool) -> Bool {
@@ -16,7 +16,7 @@ package struct InvalidationSequence: Sendable {
             self.last = number
             return true
         }
-        // Late: over another connection, or handed to a slower thread.
+        // The message was delayed, because it used another connection or was handled by a slower thread.
         guard number > last else { return true }
         self.last = number
         return isOwnNumber && number == last + 1

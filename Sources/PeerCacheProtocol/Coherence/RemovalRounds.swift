@@ -7,7 +7,7 @@ package import PeerCacheCore
 package struct RemovalRounds: Sendable {
     package enum Step: Sendable {
         case done
-        /// Begin the next round at once.
+        /// The removal has a new stamp. Begin the next round immediately.
         case restamped
         /// Begin the next round after a delay or a placement change.
         case retry
@@ -24,7 +24,6 @@ package struct RemovalRounds: Sendable {
     package init(stamp: Stamp, hasAllClocks: Bool) { (self.stamp, self.hasAllClocks) = (stamp, hasAllClocks) }
 
     /// Whether a member may acknowledge a removal.
-    ///
     /// - Parameter requested: The digest of the caller's placement, or zero if the removal does not depend on one.
     package static func mayAcknowledge(requested: UInt64, placement: UInt64) -> Bool { requested == 0 || requested == placement }
 
@@ -44,7 +43,7 @@ package struct RemovalRounds: Sendable {
     package mutating func end(placement digest: UInt64, mint: () -> Stamp) -> Step {
         guard placement == digest, !members.contains(where: isWaiting) else { return .retry }
         if hasAllClocks { return .done }
-        // A member that did not report its clock may have written above the stamp. Its acknowledgement has brought its clock.
+        // A member that did not report its clock may have written above the stamp. Its acknowledgement has now advanced our clock.
         (stamp, hasAllClocks, placement) = (mint(), true, nil)
         return .restamped
     }

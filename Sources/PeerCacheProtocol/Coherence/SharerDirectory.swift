@@ -1,46 +1,44 @@
-/// Which peers may have near copies of the keys that this peer answers for: the directory of a directory-based coherence protocol (Censier and
-/// Feautrier, "A New Solution to Coherence Problems in Multicache Systems", IEEE Transactions on Computers, 1978).
+/// Records which peers (*sharers*) may have an owner's keys in their near caches, so that the owner knows where to send invalidations. See
+/// Censier and Feautrier, "A New Solution to Coherence Problems in Multicache Systems", IEEE Transactions on Computers, 1978.
 ///
-/// Of a fixed size: four entries to a set, and what finds its set full displaces the entry that would be over first, whose sharers must be told
-/// to drop their copies. Sharers are a set of up to 64 bits; what a bit stands for is the caller's.
+/// The table has a fixed size and is four-way set-associative. A full set evicts the entry that expires first, and the owner must then send
+/// an invalidation to that entry's sharers. Sharers are stored as a 64-bit mask, and the caller assigns the bits to peers.
 package struct SharerDirectory: Sendable {
     private struct Entry {
         var hash: UInt64 = 0
-        /// 0: the entry is free.
+        /// The bit mask of sharers. Zero marks a free entry.
         var sharers: UInt64 = 0
-        /// Clock of the newest stamp that was shared.
+        /// The clock reading of the newest stamp that was shared.
         var clock: UInt64 = 0
-        /// When the last copy is over, in milliseconds.
+        /// The time at which the last near-cache entry expires, in milliseconds.
         var until: UInt64 = 0
     }
     private static let ways = 4
-    /// Of one entry.
     package static let entryBytes = MemoryLayout<Entry>.stride
 
-    /// What had to give way.
+    /// An entry that was evicted from a full set.
     package struct Displaced: Equatable, Sendable {
         package var hash: UInt64
         package var sharers: UInt64
     }
 
-    /// Empty until the first copy is shared: many peers share none.
+    /// The table is allocated on first use, because many peers never share a value.
     private var entries: [Entry] = []
     private let setCount: Int
 
-    /// - Parameter bytesMax: rounded down to a power of two, at least one set.
+    /// - Parameter bytesMax: The memory limit. The number of sets is rounded down to a power of two, and is at least one.
     package init(bytesMax: Int) {
         var count = 1
         while count * 2 <= bytesMax / (Self.ways * Self.entryBytes) { count *= 2 }
         setCount = count
     }
 
-    /// Most entries there can be.
     package var capacity: Int { setCount * Self.ways }
 
-    /// Notes that sharers get copies of a key. O(1).
+    /// Records in constant time that `sharers` receive a key's value, and returns the entry that was evicted to make room.
     /// - Parameters:
-    ///   - clock: of the copies' stamp.
-    ///   - until: when they are over; `now` and this in milliseconds.
+    ///   - clock: The clock reading of the value's stamp.
+    ///   - until: The time at which the near-cache entries expire. Like `now`, it is in milliseconds.
     package mutating func share(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> Displaced? {
         if entries.isEmpty { entries = Array(repeating: Entry(), count: capacity) }
         let first = first(of: hash)
@@ -59,7 +57,7 @@ package struct SharerDirectory: Sendable {
         return isFree ? nil : Displaced(hash: old.hash, sharers: old.sharers)
     }
 
-    /// Who must be told that a key has changed. The entry stays when what it shared is not older: then some have the new content. O(1).
+    /// Returns the sharers to notify of a change, in constant time. The entry is kept if a sharer already has the new value.
     package mutating func changed(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
         guard !entries.isEmpty else { return 0 }
         let first = first(of: hash)
@@ -71,7 +69,7 @@ package struct SharerDirectory: Sendable {
         return 0
     }
 
-    /// All sharers have been told to drop everything.
+    /// Empties the directory. Call this after instructing all sharers to drop all their entries.
     package mutating func removeAll() { entries = [] }
 
     private func isFree(_ index: Int, _ now: UInt64) -> Bool { entries[index].sharers == 0 || entries[index].until <= now }

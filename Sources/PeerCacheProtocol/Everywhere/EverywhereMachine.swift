@@ -1,22 +1,23 @@
 package import PeerCacheCore
 
-/// Decides for one instance and one value that every instance has: who loads it, whose stamp to compare with this one's, and what to take.
+/// The state machine that keeps one `Everywhere` value up to date on one instance. It decides when to load the value, which instances to
+/// compare stamps with, and which values to accept.
 ///
-/// There is one message: two instances compare their stamps, and the one that is behind takes the other's value. Whoever loads the value compares with
-/// all. One member, the leader, loads it when it is due, and passes on what it takes from others; they compare with the leader now and then.
+/// The protocol has one message: two instances compare stamps, and the one that is behind takes the other's value. After a load, an
+/// instance compares with all members. A leader runs the scheduled refreshes and relays values loaded elsewhere, and the others poll it.
 ///
-/// During a deploy, a value may come from a version of the application whose type has other fields. Such an *incomplete* value is held and
-/// passed on like any other, but readers do not see it. The instance runs a *local load* for its own readers instead, and confirms the
-/// stamp only after that. The result of a local load is not passed on, because the two versions would then reload each other's values forever.
+/// During a deploy, a value may come from a version of the application whose type has other fields. Such an *incomplete* value is stored
+/// and relayed like any other, but readers do not see it. The instance runs a *local load* for its own readers instead, and only then
+/// acknowledges the stamp. The result of a local load is not relayed, because the two versions would then keep reloading forever.
 package struct EverywhereMachine: Sendable {
-    /// Who is there, as this instance sees it.
+    /// This instance's view of the cluster's members.
     package struct Members: Sendable {
         package var me: PeerID
-        /// All that can be asked, without this one.
+        /// The members that can be contacted, excluding this instance.
         package var others: [PeerID]
-        /// Those of all that may lead.
+        /// The members that can become the leader.
         package var electable: [PeerID]
-        /// Equal at two instances that see the same members.
+        /// A digest that is equal on instances that see the same members.
         package var digest: UInt64
 
         package init(me: PeerID, others: [PeerID], electable: [PeerID], digest: UInt64) {
@@ -25,38 +26,39 @@ package struct EverywhereMachine: Sendable {
     }
 
     package enum Effect: Hashable, Sendable {
-        /// Send this instance's stamp to the other one, take what it answers if that is newer, and call ``answered(by:_:now:)``.
+        /// Send this instance's stamp to the peer, take the returned value if it is newer, and call ``answered(by:_:now:)``.
         case compare(PeerID)
         /// Mint a stamp, run the loader, and call ``loaded(_:under:now:)``.
         case load(number: UInt64)
-        /// The load has taken too long, and has failed.
+        /// The load has timed out and counts as failed.
         case giveUp(number: UInt64)
     }
 
-    /// What becomes of another instance's request.
+    /// How to respond to another instance's comparison request.
     package enum Verdict: Hashable, Sendable {
-        /// This one has something newer: answer with it.
+        /// This instance has a newer value, and responds with it.
         case newer
-        /// This one is behind: compare with the asker, then judge again.
+        /// This instance is behind. Compare with the sender, then evaluate the request again.
         case behind
-        /// Both have the same, and see the same members or not.
+        /// Both instances have the same stamp. `agrees` is true if they also see the same members and this instance's value is complete.
         case same(agrees: Bool)
-        /// The asker is no member here yet. Whoever gets an answer is known to all that are asked later: see ``isEverywhere(_:)``.
+        /// The sender is not a known member yet. Only known members get a value, because ``isEverywhere(_:)`` relies on that.
         case stranger
     }
 
+    /// The other instance's response to a comparison.
     package enum Answer: Hashable, Sendable {
-        /// It has what this stamp stands for, and sees the same members.
+        /// The instance has the value with this stamp, and sees the same members.
         case has(Stamp)
-        /// It has the same value, and sees other members.
+        /// The instance has the same value, but sees different members.
         case disagrees
-        /// It had something newer, which has been taken, or nothing.
+        /// The instance either returned a newer value, which has been taken, or has no value.
         case heard
-        /// It does not know the name: nobody reads the value there.
+        /// The instance has not registered a value with this name, so it has no readers.
         case unaware
-        /// Its type or codec is another one: it has a value of its own.
+        /// The instance uses a different type or codec, and keeps its own value.
         case incompatible
-        /// This instance is no member there yet.
+        /// The instance does not know this one as a member yet.
         case stranger
         case none
     }
@@ -74,7 +76,7 @@ package struct EverywhereMachine: Sendable {
 
     private struct Load {
         let number: UInt64
-        /// In monotonic nanoseconds.
+        /// The start time, in monotonic nanoseconds.
         let began: Int64
         /// Whether the load started because the value was due, so that no reload waits for it.
         let isRefresh: Bool
@@ -83,79 +85,79 @@ package struct EverywhereMachine: Sendable {
     }
 
     private struct Other {
-        /// What it has at least; nil: it has not answered.
+        /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
         var has: Stamp?
         var isAsked = false
         var isUnaware = false, isIncompatible = false
-        /// How often in a row there was no answer.
+        /// The number of consecutive requests without a response.
         var misses = 0
-        /// Monotonic nanoseconds: not before, and the next time without a reason.
+        /// The earliest time for a retry, and the time of the next periodic poll, in monotonic nanoseconds.
         var retryAt = Int64.min
         var pollAt = Int64.min
 
-        /// It takes no part.
+        /// Whether the member is excluded from the protocol for this value.
         var isOut: Bool { isUnaware || isIncompatible }
 
-        /// There is a reason to ask again whoever was passed over.
+        /// Clears the exclusion and the backoff, so that the member is contacted again.
         mutating func forgive() { (isUnaware, isIncompatible, misses, retryAt) = (false, false, 0, .min) }
     }
 
     static let pollNanoseconds: Int64 = 5_000_000_000
-    /// Doubles with each answer that does not come: it may be a large value that was sent in vain.
+    /// The initial retry delay. It doubles with each failure, because each attempt may transfer a large value.
     static let retryNanoseconds: Int64 = 100_000_000
     static let retryDoublingsMax = 6
-    /// A reload has a caller waiting, who should not wait for seconds after the other instance has become reachable again.
+    /// A reload backs off less, because its caller should not wait for seconds after the other instance has become reachable again.
     static let reloadRetryDoublingsMax = 2
-    /// So long an instance without a value looks for one before it loads.
+    /// How long an instance without a value asks the others for one before it runs the loader.
     static let searchNanoseconds: Int64 = 3_000_000_000
-    /// A load that takes longer has failed.
+    /// The timeout for a load.
     package static let loadNanoseconds: Int64 = 60_000_000_000
     static let loadPauseNanoseconds: Int64 = 2_000_000_000
     /// Reloads that arrive while another reload's loader runs share the next load, but wait for it only this long.
     static let reloadDelayNanoseconds: Int64 = 1_000_000_000
     /// Bounds the loads that pile up while the data source hangs.
     static let runningMax = 8
-    /// So long each instance waits for the one before it, whose loader may fail there only.
+    /// How long each instance waits for the one ranked before it to load. The loader may be failing only on that instance.
     static let turnNanoseconds: Int64 = 10_000_000_000
 
     private let seed: UInt64
     private let refreshMilliseconds: UInt64
-    /// Of the value that is held; zero: there is none.
+    /// The stamp of the newest value that this instance has, or zero if it has none.
     package private(set) var held = Stamp.zero
     /// The stamp of the value that readers see. It differs from ``held`` only while versions with different fields run together.
     package private(set) var shown = Stamp.zero
-    /// The latest held stamp for which readers see a complete value that is at least as new.
+    /// The latest value of `held` for which readers see a complete value that is at least as new.
     private var complete = Stamp.zero
     private var members: Members?
-    /// The electable ones by hash, and those of them that take part.
+    /// The electable members in hash order. `ranked` omits the excluded ones.
     private var byHash: [PeerID] = [], ranked: [PeerID] = []
-    private var others: [PeerID: Other] = [:]  // looked up by the order of `members`
+    private var others: [PeerID: Other] = [:]  // Always accessed in the order of `members`.
     private var searchEnds: Int64?
-    /// Loads are numbered. `good` is the last one that brought a value, under the stamp `goodStamp`.
+    /// The numbers of the last load that started and the last one that succeeded. `goodStamp` is the stamp of the successful one.
     private var begun: UInt64 = 0, good: UInt64 = 0
     private var goodStamp = Stamp.zero
-    /// In the order of their numbers.
+    /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a failure, only reloads start a load before this time.
     private var loadAt = Int64.min
-    /// The load that somebody waits for, and how many do.
+    /// The number of the load that reloads are waiting for, and the count of waiting reloads.
     private var wanted: UInt64 = 0, reloads = 0
 
-    /// - Parameter refreshMilliseconds: the value's age at which it is due.
+    /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
     package init(name: String, refreshMilliseconds: UInt64) {
         (seed, self.refreshMilliseconds) = (publicHash(name), refreshMilliseconds)
     }
 
     // MARK: Members
 
-    /// O(1) if they are the same.
+    /// Updates the member list. This takes constant time if the digest is unchanged.
     package mutating func follow(digest: UInt64, _ members: () -> Members) {
         guard digest != self.members?.digest else { return }
         let new = members()
         var followed: [PeerID: Other] = [:]
         for id in new.others {
             followed[id] = others[id] ?? Other()
-            // A death or a return may have left somebody behind; and a deploy brings instances that know the name.
+            // A member may have fallen behind when a peer died or returned, and a deploy can add instances that know the value.
             followed[id]?.pollAt = .min
             followed[id]?.forgive()
         }
@@ -168,29 +170,29 @@ package struct EverywhereMachine: Sendable {
         withUnsafeBytes(of: (id.high.littleEndian, id.low.littleEndian)) { publicHash($0, seed: seed) }
     }
 
-    /// To be called when somebody begins or ceases to take part.
+    /// Recomputes the ranking. Call this whenever a member is excluded or readmitted.
     private mutating func elect() { ranked = byHash.filter { others[$0]?.isOut != true } }
 
-    /// The first by hash of those that know the name. Two instances may differ for a moment: then there is one load too many.
+    /// The first participating member in hash order. Instances may briefly disagree about it, which only costs an extra load.
     package var leader: PeerID? { ranked.first }
 
-    /// The members' digest to send with a comparison. A matching digest confirms the held stamp, so it is inverted while readers do not
-    /// see that value yet.
+    /// The membership digest to send with a comparison. A matching digest acknowledges this instance's stamp, so the digest is inverted
+    /// until readers see that value.
     package var digest: UInt64 { members.map { complete < held ? ~$0.digest : $0.digest } ?? 0 }
 
     // MARK: Steps
 
-    /// To be called now and then, and after each change.
+    /// Returns the effects that are due. Call this periodically, and after every change of state.
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
         let leader = leader, leads = leader == members.me, nanoseconds = now.nanoseconds
-        // If only this instance cannot reach the leader, it hears from the next one.
+        // If only this instance cannot reach the leader, it polls the next member in the ranking instead.
         let deputy = leads ? nil : ranked.first { others[$0]?.misses == 0 }
         var effects: [Effect] = []
         if searchEnds == nil { searchEnds = nanoseconds &+ Self.searchNanoseconds }
-        // Without a value one after the other is asked, as each would send the whole value.
+        // An instance without a value asks one member at a time, because each would send the whole value.
         var mayAsk = held > .zero || !members.others.contains { others[$0]?.isAsked == true }
-        // Whoever has loaded the value tells all, also when it does not lead.
+        // The instance that loaded the value compares with all members, even if it is not the leader.
         let tellsAll = leads || reloads > 0 || held == goodStamp
         for id in members.others where mayAsk {
             guard let other = others[id], !other.isAsked, !other.isOut, nanoseconds >= other.retryAt else { continue }
@@ -226,7 +228,7 @@ package struct EverywhereMachine: Sendable {
         return Load(number: begun + 1, began: time, isRefresh: false, replaces: held)
     }
 
-    /// Whether it is this instance's turn to load: the leader's at once, the others' one after the other if that brings nothing.
+    /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.
     private func isDue(_ now: Instant) -> Bool {
         guard let me = members?.me, let turn = ranked.firstIndex(of: me) else { return false }
         let patience = Int64(turn) * Self.turnNanoseconds, dueAt = held.milliseconds + refreshMilliseconds
@@ -238,10 +240,10 @@ package struct EverywhereMachine: Sendable {
         now >= searchEnds ?? .max || members?.others.allSatisfy { others[$0]?.has != nil || others[$0]?.isOut == true } == true
     }
 
-    /// A value has come. False: it is not newer than what is held, and must not be taken.
+    /// Accepts a value, unless it is not newer than the current one, in which case this returns `false`.
     ///
     /// Show the value to readers if ``shown`` equals its stamp afterwards.
-    /// - Parameter isComplete: whether the value was loaded with the same fields as this instance's type has.
+    /// - Parameter isComplete: Whether the value was loaded with the same fields as this instance's type has.
     package mutating func take(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
         guard stamp > held else { return false }
         held = stamp
@@ -249,25 +251,25 @@ package struct EverywhereMachine: Sendable {
         return true
     }
 
-    /// Call this after a load has failed. Returns true if readers should see the held value although it is incomplete, because they
-    /// have never had a complete one.
+    /// Call this after a failed load. Returns `true` if readers should see the incomplete value, because they never had a complete one.
     package mutating func fallBackToIncomplete() -> Bool {
         guard complete == .zero, held > shown else { return false }
         shown = held
         return true
     }
 
-    /// This instance's clock goes back, and it would refuse for long what others load. What it shows stays until it has compared.
+    /// Clears all stamps when the clock moves backwards, because they would beat newly loaded values for a long time. Readers keep their
+    /// value until the next comparison.
     package mutating func startOver() {
         (held, goodStamp, searchEnds, others, members) = (.zero, .zero, nil, [:], nil)
-        // A load that runs has a stamp of before: it has failed.
+        // Running loads have stamps from the old clock, so they count as failed.
         (loads, good, loadAt, shown, complete) = ([], 0, .min, .zero, .zero)
         (byHash, ranked) = ([], [])
     }
 
     // MARK: Comparing
 
-    /// Another instance has sent its stamp, and the digest of the members that it sees.
+    /// Handles a comparison request, which carries the sender's stamp and membership digest.
     package mutating func asked(by other: PeerID, _ stamp: Stamp, digest: UInt64) -> Verdict {
         guard let asker = others[other] else { return .stranger }
         if asker.isOut {
@@ -304,7 +306,7 @@ package struct EverywhereMachine: Sendable {
 
     // MARK: Loading
 
-    /// - Parameter stamp: of the moment before the loader began, so that what was loaded later wins; nil: it failed.
+    /// - Parameter stamp: The stamp minted just before the loader started, so that a later load wins, or `nil` if the load failed.
     package mutating func loaded(_ number: UInt64, under stamp: Stamp?, now: Instant) -> LoadOutcome {
         guard let index = loads.firstIndex(where: { $0.number == number }) else { return .obsolete }
         let load = loads.remove(at: index)
@@ -323,12 +325,12 @@ package struct EverywhereMachine: Sendable {
         return .local
     }
 
-    /// Somebody wants a load that begins from now on. Call ``endReload()`` when it is ``isEverywhere(_:)``, or nobody waits any more.
-    /// - Returns: its number. Reloads that arrive before that load has started share it.
+    /// Requests a load that starts after this call. Call ``endReload()`` when ``isEverywhere(_:)`` is true or the caller stops waiting.
+    /// - Returns: The load's number. Reloads that arrive before that load has started share it.
     package mutating func reload() -> UInt64 {
         reloads += 1
         wanted = begun + 1
-        // An instance may know the name by now, or be of another version.
+        // An excluded instance may have registered the value or changed its version since it was last contacted.
         for id in members?.others ?? [] { others[id]?.forgive() }
         elect()
         return wanted
@@ -341,23 +343,23 @@ package struct EverywhereMachine: Sendable {
 
     package mutating func endReload() { reloads -= 1 }
 
-    /// Whether the load, or a later one, has brought a value; nil: it has not ended.
+    /// Whether this load or a later one has produced a value. Returns `nil` if the load has not finished.
     package func hasBrought(_ number: UInt64) -> Bool? {
         if good >= number { return true }
         return number > begun || loads.contains { $0.number == number } ? nil : false
     }
 
-    /// Whether all instances have what the load brought, or something newer.
+    /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
     ///
-    /// Also those that have joined meanwhile, whoever gave them an older value: that one knew them as members, so it agrees with this one only when this one
-    /// knows them, too.
-    /// Instances that have a value of another type do not count: see ``hasIncompatible``.
+    /// This includes instances that joined during the load. A peer that gave one of them an older value knew it as a member, so that peer's
+    /// membership digest matches ours only once we know the new instance too.
     package func isEverywhere(_ number: UInt64) -> Bool {
         good >= number && complete >= goodStamp && others.values.allSatisfy { $0.isOut || $0.has.map { $0 >= goodStamp } ?? false }
     }
 
     package var hasIncompatible: Bool { others.values.contains(where: \.isIncompatible) }
 
-    /// What this instance holds is not what it has loaded last. As clocks differ, that may have been loaded earlier; what it loads next wins.
+    /// Whether a value from another instance has replaced the last one loaded here. Because of clock skew, that value may have been loaded
+    /// earlier. The next load here will win.
     package var isOvertaken: Bool { held != goodStamp }
 }

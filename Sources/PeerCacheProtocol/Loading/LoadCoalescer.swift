@@ -1,12 +1,12 @@
 package import PeerCacheCore
 
-/// A key of a cache, in memory of its own.
+/// Identifies the key of a load. It owns a copy of the key's bytes.
 package struct LoadKey: Hashable, Sendable {
     package var cache: UInt16
     package var bytes: [UInt8]
-    /// The placement's digest: a load is not shared across a change of owners, as its result is not stored.
+    /// The placement's digest. Loads are not shared across a placement change, because their results are then not stored.
     package var placement: UInt64
-    /// Of the key, under its cache's secret.
+    /// The key's hash, computed with its cache's secret.
     package var hash: UInt64
 
     package init(cache: UInt16, bytes: [UInt8], placement: UInt64 = 0, hash: UInt64 = 0) {
@@ -19,67 +19,66 @@ package struct LoadKey: Hashable, Sendable {
 
 package typealias WaiterID = UInt64
 
-/// Coalesces misses: one load per key, any number of waiters. Says what to start; starts nothing.
+/// Coalesces misses, so that each key has one load with any number of waiters. The loading peer carries out the returned effects.
 ///
-/// A caller joins a running load only if that began after the key last changed; otherwise a new one starts, and the old
-/// one goes on for its own waiters. Its result cannot be stored, because its lease is below the key's guard by then.
+/// A caller joins a running load only if it began after the key last changed. Otherwise a new load starts, and the old one continues for
+/// its existing waiters. The old result cannot be stored, because its lease is below the key's latest known stamp.
 ///
-/// Where a load comes to the point that somebody has to ask the data source, waiters that can do that come first: one holds the lease, the next one
-/// when that has gone, and a second one beside it when it takes half of the time that a load has.
+/// Waiters that have their own loader are preferred for querying the data source. The lease is lent to one of them at a time, and passes to
+/// the next if that waiter leaves. After half of the load timeout, it is also lent to a second waiter.
 package struct LoadCoalescer: Sendable {
     package enum Input: Sendable {
-        /// Nothing is held for the key. `lease` is a fresh stamp, used if a load starts; `guard` is the key's guard.
-        /// If `isKept`, the load goes on when nobody waits any more; `canLoad`: the waiter has a loader of its own.
+        /// A read missed. `lease` is a new stamp that is used if a load starts, and `guard` is the key's latest known stamp. If `isKept` is
+        /// true, the load continues without waiters. `canLoad` is true if the waiter has its own loader.
         case miss(LoadKey, waiter: WaiterID, lease: Stamp, guard: Stamp, isKept: Bool = false, canLoad: Bool = false)
-        /// Something is held for the key that is to be replaced, by a load that nobody has to wait for. Without effect while one runs that later
-        /// callers may join, which then goes on without waiters, too; and for a while after such a load has failed.
+        /// A cached value should be reloaded in the background. If a joinable load is running, it is kept alive without waiters instead.
+        /// The input is ignored for a while after a refresh of the key has failed.
         case refresh(LoadKey, lease: Stamp, guard: Stamp)
-        /// The load has found nothing that is held, so the data source has to be asked. `hasLoader`: if no waiter does that, a loader will.
+        /// The load found no cached value and must query the data source. If `hasLoader` is true, a loader does that if no waiter can.
         case wanted(lease: Stamp, hasLoader: Bool)
-        /// The waiter that held the lease has asked it. Another one may wait for what comes of the load.
+        /// The leaseholder has delivered its result. If `waiter` is given, it waits for the load to finish.
         case delivered(by: WaiterID, waiter: WaiterID?)
-        /// The loader ended. Said once or more, also after the deadline. `isVoid`: nothing was stored of what it brought.
+        /// The loader finished. This may be reported repeatedly, or after the timeout. `isVoid` is true if the result was not stored.
         case finished(lease: Stamp, hasFailed: Bool = false, isVoid: Bool = false)
-        /// The caller was cancelled, has gone, or got something else. It may have held the lease.
+        /// The waiter, which may hold the lease, was cancelled, disconnected or served in another way.
         case abandoned(waiter: WaiterID)
-        /// Time has passed.
         case tick
     }
 
     package enum Effect: Sendable, Equatable {
         case startLoader(LoadKey, lease: Stamp)
-        /// The waiter is to ask the data source, and waits no more.
+        /// Lend the lease to this waiter, which stops waiting and queries the data source itself.
         case lend(WaiterID, lease: Stamp)
-        /// No waiter can ask it, or none is left that can.
+        /// None of the remaining waiters can query the data source.
         case nobodyLoads(lease: Stamp)
         /// Give these waiters the result of the load.
         case resume([WaiterID], lease: Stamp)
-        /// The loader did not end in time: fail these waiters and cancel it.
+        /// The load timed out. Fail these waiters and cancel the loader.
         case timeOut([WaiterID], LoadKey, lease: Stamp)
-        /// Nobody waits any more.
+        /// The load has no waiters left.
         case cancelLoader(lease: Stamp)
-        /// Too many loads run, or too many wait for this one.
+        /// Reject the waiter, because too many loads are running or this load has too many waiters.
         case refuse(WaiterID)
     }
 
-    /// How the load of a key stands.
+    /// The state of a key's load.
     package enum Progress: Hashable, Sendable {
-        /// None runs that may be joined.
+        /// No joinable load is running.
         case none
-        /// The last one failed, and something is held: see ``LoadPauses``.
+        /// The last attempt to reload the cached value failed, and the key is backing off (see ``LoadPauses``).
         case paused
-        /// For so long.
+        /// A load has been running for this long.
         case running(Duration)
     }
 
     private struct Load: Sendable {
         let key: LoadKey
         let start: Instant
-        /// Goes on when nobody waits any more.
+        /// Whether the load continues without waiters.
         var isKept = false
-        /// A set: thousands may give up at once. In their order when they are resumed, as ids rise.
+        /// This is a set because thousands of waiters may be cancelled at once. IDs increase, so sorting restores the arrival order.
         var waiters: Set<WaiterID>
-        /// Those that can load, in their order, from `nextAble` on. Some have gone.
+        /// The waiters that can load, in arrival order, starting at `nextAble`. The array may still contain waiters that have left.
         var able: [WaiterID] = []
         var nextAble = 0
         var lending: Lending?
@@ -91,7 +90,7 @@ package struct LoadCoalescer: Sendable {
             able.append(waiter)
         }
 
-        /// The next one that can load. It waits no more.
+        /// Removes and returns the next waiter that can load.
         mutating func takeAble() -> WaiterID? {
             while nextAble < able.count {
                 nextAble += 1
@@ -101,16 +100,16 @@ package struct LoadCoalescer: Sendable {
         }
     }
 
-    /// The data source is to be asked by waiters.
+    /// The state of a load whose lease is lent to its waiters.
     private struct Lending: Sendable {
-        /// If none of them does, a loader will.
+        /// Whether a loader takes over if no waiter delivers a result.
         let hasLoader: Bool
-        /// From when on a second one may; nil: it does.
+        /// The time from which a second waiter may get the lease, or `nil` once that has happened.
         var second: Instant?
         var holders: Set<WaiterID> = []
     }
 
-    /// The load of a key that later callers may join.
+    /// The lease of each key's joinable load.
     private var newest: [LoadKey: Stamp] = [:]
     private var loads: [Stamp: Load] = [:]
     private var leases: [WaiterID: Stamp] = [:]
@@ -120,36 +119,36 @@ package struct LoadCoalescer: Sendable {
     private let waitersMax: Int
 
     /// - Parameters:
-    ///   - timeout: a load that takes longer frees its key and fails its waiters.
-    ///   - loadsMax: running loads. What is above is refused and not queued: loaders that read other caches would wait for each other.
-    ///   - waitersMax: waiters of one load.
+    ///   - timeout: The time after which a load fails its waiters and releases its key.
+    ///   - loadsMax: The limit on running loads. Further loads are rejected, because queuing could deadlock loaders that read other caches.
+    ///   - waitersMax: The limit on waiters per load.
     package init(timeout: Duration, loadsMax: Int, waitersMax: Int = 65_536) {
         self.timeout = timeout
         self.loadsMax = loadsMax
         self.waitersMax = waitersMax
     }
 
-    /// Loads that run.
+    /// The number of running loads.
     package var count: Int { loads.count }
 
-    /// - Parameter guardStamp: of the key, as in a miss.
+    /// - Parameter guardStamp: The key's latest known stamp.
     package func progress(of key: LoadKey, guard guardStamp: Stamp, now: Instant) -> Progress {
         if let lease = newest[key], lease > guardStamp, let load = loads[lease] { return .running(now - load.start) }
         return pauses.isPaused(key.hash, at: now) ? .paused : .none
     }
 
-    /// Whether a waiter of the load can ask the data source itself.
+    /// Whether one of the load's waiters can query the data source itself.
     package func canLend(_ lease: Stamp) -> Bool {
         guard let load = loads[lease] else { return false }
         return load.able[load.nextAble...].contains(where: load.waiters.contains)
     }
 
-    /// Of the load that waits for this holder; nil: none does.
+    /// Returns the lease that is lent to this waiter, or `nil` if no load is waiting for its result.
     package func lease(of holder: WaiterID) -> Stamp? {
         leases[holder].flatMap { loads[$0]?.lending?.holders.contains(holder) == true ? $0 : nil }
     }
 
-    /// O(1), but O(loads) for `.tick` and O(n log n) for n waiters that are resumed.
+    /// - Complexity: O(1), except that `.tick` is O(loads) and resuming n waiters is O(n log n).
     package mutating func handle(_ input: Input, now: Instant, into effects: inout [Effect]) {
         switch input {
         case .miss(let key, let waiter, let lease, let guardStamp, let isKept, let canLoad):
@@ -162,7 +161,7 @@ package struct LoadCoalescer: Sendable {
             case .none, .paused: break
             }
         case .wanted(let lease, let hasLoader):
-            // It has timed out meanwhile.
+            // The load may have timed out in the meantime.
             guard loads[lease] != nil else { return effects.append(.nobodyLoads(lease: lease)) }
             loads[lease]?.lending = Lending(hasLoader: hasLoader, second: now + timeout / 2)
             lend(lease, &effects)
@@ -170,13 +169,13 @@ package struct LoadCoalescer: Sendable {
             guard let lease = lease(of: holder) else { return }
             for holder in loads[lease]?.lending?.holders ?? [] { leases[holder] = nil }
             loads[lease]?.lending = nil
-            // What it brought is stored, whether or not anybody waits for that.
+            // The delivered value must be stored even if there are no waiters.
             loads[lease]?.isKept = true
             if let waiter { join(lease, waiter, canLoad: false) }
         case .finished(let lease, let hasFailed, let isVoid):
-            // A loader that timed out reports too: its lease is unknown by then. Not an error.
+            // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
             guard let load = remove(lease) else { return }
-            // A refresh that changes nothing would begin again with the next read.
+            // A refresh that stored nothing counts as a failure, because the next read would otherwise start it again.
             if !hasFailed, !(isVoid && load.waiters.isEmpty) {
                 pauses.succeeded(load.key.hash)
             } else if load.isKept {
@@ -195,7 +194,7 @@ package struct LoadCoalescer: Sendable {
             effects.append(.cancelLoader(lease: lease))
         case .tick:
             pauses.tick(at: now)
-            // Sorted: the order must not come from the dictionary.
+            // Sort the leases so that the order of the effects is deterministic.
             for lease in loads.filter({ $0.value.lending != nil || $0.value.start + timeout <= now }).keys.sorted() {
                 lendSecond(lease, now, &effects)
                 guard let start = loads[lease]?.start, start + timeout <= now, let load = remove(lease) else { continue }
@@ -224,7 +223,7 @@ package struct LoadCoalescer: Sendable {
         leases[waiter] = lease
     }
 
-    /// Lends the lease to the next waiter that can load; if there is none and nobody has it, waiters are not asked any more.
+    /// Lends the lease to the next waiter that can load. Lending ends if there is no such waiter and no leaseholder is left.
     private mutating func lend(_ lease: Stamp, _ effects: inout [Effect]) {
         if let waiter = loads[lease]?.takeAble() {
             loads[lease]?.lending?.holders.insert(waiter)
@@ -232,12 +231,12 @@ package struct LoadCoalescer: Sendable {
         }
         guard let load = loads[lease], let lending = load.lending, lending.holders.isEmpty else { return }
         loads[lease]?.lending = nil
-        // Whoever comes from now on and can load begins anew.
+        // Without a loader this load cannot succeed, so later callers must start a new one.
         if !lending.hasLoader, newest[load.key] == lease { newest[load.key] = nil }
         effects.append(.nobodyLoads(lease: lease))
     }
 
-    /// The same beside the one that has it, if that takes long.
+    /// Lends the lease to a second waiter if the first is slow.
     private mutating func lendSecond(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
         guard let second = loads[lease]?.lending?.second, second <= now, let waiter = loads[lease]?.takeAble() else { return }
         loads[lease]?.lending?.second = nil
@@ -260,22 +259,22 @@ package struct LoadCoalescer: Sendable {
     }
 }
 
-/// Keys whose loader failed while something was held for them: they are left alone for a while, and readers get what is held. Bounded in
-/// number: what does not fit is loaded with each read.
+/// Tracks the backoff of keys whose reload failed. During a pause, the key is not reloaded and readers get the cached value. The number of
+/// keys is bounded, and a key that does not fit is reloaded on every read.
 package struct LoadPauses: Sendable {
     private struct Pause {
         var end: Instant
         var length: Duration
     }
 
-    /// After the first failure. Each further one doubles it, up to ``longest``.
+    /// The length of the first pause. Each further failure doubles it, up to ``longest``.
     package static let first = Duration.seconds(1), longest = Duration.seconds(30)
-    /// A failure counts for one to two of these. Twice the longest pause, so that the next failure finds it.
+    /// The length of a generation. A failure is kept for one to two generations, which outlasts the longest pause, so backoff can grow.
     private static let turn = Duration.seconds(60)
-    /// Of each generation.
+    /// The maximum number of keys per generation.
     package static let countMax = 32_768
 
-    /// By the key's hash: two keys that share one share their pause. Generations, as nothing has to be searched for what is over.
+    /// The pauses by key hash, so colliding keys share a pause. Dropping a whole generation avoids a scan for expired pauses.
     private var recent: [UInt64: Pause] = [:], former: [UInt64: Pause] = [:]
     private var turned = Instant.zero
 
@@ -293,7 +292,6 @@ package struct LoadPauses: Sendable {
         if !former.isEmpty { former[key] = nil }
     }
 
-    /// Time has passed.
     package mutating func tick(at now: Instant) {
         guard now - turned >= Self.turn else { return }
         (former, recent, turned) = (recent, [:], now)

@@ -1,11 +1,11 @@
-/// Which of many missing keys are loaded now: at most ``width(batch:)`` at a time. A load that was refused, because others use up the peer's loads,
-/// is tried again when another one has ended. Keys are named by their place in the caller's list.
+/// Limits the concurrent loads of a `getMany` to ``width(batch:)``. If the peer rejects a load because it is busy with other loads, the key
+/// is retried after another load finishes. Keys are identified by their index in the caller's list.
 package struct LoadPace: Sendable {
-    /// Keys of one `getMany` that are loaded at a time at each owner. Enough for the connection pool of a database, and so few that none waits
-    /// for a connection until its `loadTimeout`.
+    /// The number of keys that one `getMany` loads concurrently at each owner. It is enough to fill a database's connection pool, and small
+    /// enough that no load reaches its `loadTimeout` while waiting for a connection.
     package static let widthMax = 64
 
-    /// The same for a loader that takes so many keys in one call: all of a request, which then is one call, or a few beside each other.
+    /// Returns the limit for a loader that takes `batch` keys per call. A batch loader gets a whole request, in one or a few calls.
     package static func width(batch: Int) -> Int { batch > 1 ? WireLimits.keysMax : widthMax }
 
     private let count: Int
@@ -15,14 +15,14 @@ package struct LoadPace: Sendable {
     private var width: Int
     private var running = 0
 
-    /// - Parameter batch: keys that one call of the loader takes.
+    /// - Parameter batch: The number of keys that the loader takes in one call.
     package init(count: Int, batch: Int = 1) {
         self.count = count
         widthMax = Self.width(batch: batch)
         width = widthMax
     }
 
-    /// The next key to load; nil: none, until a load ends.
+    /// Returns the next key to load, or `nil` if none can start until a running load finishes.
     package mutating func start() -> Int? {
         guard running < width else { return nil }
         if next < count {
@@ -35,22 +35,21 @@ package struct LoadPace: Sendable {
         return again
     }
 
-    /// A load has brought something.
+    /// Records that a load has finished.
     package mutating func ended() {
         running -= 1
         width = min(widthMax, width + 1)
     }
 
-    /// A load was refused. The next one is tried when another has ended.
+    /// Records that a load was rejected. No further load starts until a running one finishes.
     package mutating func ended(refused key: Int) {
         running -= 1
         width = running
         refused.append(key)
     }
 
-    /// No load runs, so none will end.
     package var isIdle: Bool { running == 0 }
 
-    /// Keys that have not been loaded and are not being loaded.
+    /// The number of keys that are neither loaded nor loading.
     package var left: Int { count - next + refused.count }
 }

@@ -1,9 +1,9 @@
 package import PeerCacheCore
 
-/// Decides whom the caller of a primary-backup cache asks about a key, how long it waits, and when it gives up (`Protocol.md, "Fast caches"`).
+/// Decides which peer a caller contacts, how long it waits, and when it gives up (`Protocol.md, "Fast caches"`).
 ///
-/// An operation has one ``deadline``. Retries, redirects and placement changes never extend it. This is a pure state machine that both the
-/// library and the simulator drive. All times are monotonic nanoseconds.
+/// Each operation on a primary-backup cache has one ``deadline``. Retries, redirects and placement changes never extend it. This is a pure
+/// state machine that both the library and the simulator drive. All times are monotonic nanoseconds.
 package struct CallerOperation: Sendable {
     package enum Kind: Hashable, Sendable {
         /// - Parameters:
@@ -17,9 +17,9 @@ package struct CallerOperation: Sendable {
     }
 
     package enum Step: Hashable, Sendable {
-        /// Ask the key's owner, which may be this peer.
+        /// Send the request to the key's owner, which may be this peer.
         case ask(PeerID)
-        /// Read from the replicas, because the owner does not answer.
+        /// Read from the replicas, because the owner is not responding.
         case askCopies(of: PeerID)
         /// Wait for a new placement, or for a connection to the given peer.
         case wait(for: PeerID?, nanoseconds: Int64)
@@ -30,17 +30,17 @@ package struct CallerOperation: Sendable {
 
     package enum Event: Hashable, Sendable {
         case begins
-        /// The peer does not own the key, or does not serve its slot yet. `isAgreed` tells whether it has the same placement.
+        /// The peer does not own the key, or does not serve its slot yet. `isAgreed` is true if it has the same placement.
         case refused(isAgreed: Bool)
         /// This peer owns the key but is not authoritative, and waiting for that to change is not worthwhile.
         case notAuthoritative
-        /// No response arrived. `mayHaveWritten` tells whether the request could have changed the key.
+        /// No response arrived. `mayHaveWritten` is true if the request could have changed the key.
         case unanswered(Silence, mayHaveWritten: Bool = false)
         /// By the owner's clock, the request arrived after its deadline. The response has corrected this peer's clock.
         case tooLate
-        /// Another write came between the two steps of an update.
+        /// Another write changed the key between an update's read and its write.
         case overtaken
-        /// No replica has the key. `isReached` tells whether there was a connection to the owner recently.
+        /// No replica has the key. `isReached` is true if there was a connection to the owner recently.
         case heldNowhere(isReached: Bool)
         /// A wait has ended. `hasCome` is false if it timed out.
         case waited(hasCome: Bool)
@@ -56,12 +56,12 @@ package struct CallerOperation: Sendable {
     }
 
     private static let millisecond: Int64 = 1_000_000
-    /// A takeover needs a few round trips, so a very short `requestTimeout` would fail every call that meets one. This is also how long a
-    /// read waits for a takeover before it runs its own loader.
+    /// A takeover needs a few round trips, so a very short `requestTimeout` would fail every call that arrives during one. This is also how
+    /// long a read waits for a takeover before it runs its own loader.
     package static let minimumTimeout = 1_000 * millisecond
     /// Most clusters replace a killed owner in this time.
     private static let typicalFailover = 300 * millisecond
-    /// The limit on unanswered writes, in case it is the write that crashes the owners.
+    /// The limit on unanswered attempts of a write, in case the write itself is crashing the owners.
     private static let maxUnanswered = 3
 
     private let kind: Kind
@@ -77,7 +77,7 @@ package struct CallerOperation: Sendable {
     /// Whether an earlier attempt may have taken effect.
     package var isAmbiguous: Bool { unansweredWrites > 0 }
 
-    /// - Parameter limit: The deadline of the call that this operation is a part of.
+    /// - Parameter limit: The deadline of the call that this operation is part of.
     package init(_ kind: Kind, timeout: Int64, now: Int64, limit: Int64 = .max) {
         self.kind = kind
         startedAt = now

@@ -1,15 +1,15 @@
 package import PeerCacheCore
 
-/// What a read does at the key's owner when only an expired value is held there. This is a pure value.
+/// Decides what the owner does with a read when it has only an expired value for the key.
 package enum ExpiredRead: Hashable, Sendable {
-    /// The expired value is the answer.
+    /// Respond with the expired value.
     case answer
-    /// Wait for the load, and take the expired value if it fails or takes longer than this; nil: however long it takes.
+    /// Wait for the load, and respond with the expired value if it fails or exceeds this timeout. `nil` means no timeout.
     case wait(Duration?)
 
     /// - Parameters:
-    ///   - progress: of the key's load. If none runs, one begins now.
-    ///   - softTimeout: how long a read waits for a loader. It counts from the load's start: who comes late need not find out again that it is slow.
+    ///   - progress: The state of the key's load. If none is running, one is about to start.
+    ///   - softTimeout: How long reads wait for the loader. It counts from the load's start, so later reads skip a load known to be slow.
     package init(_ progress: LoadCoalescer.Progress, softTimeout: Duration?) {
         let time: Duration
         switch progress {
@@ -23,17 +23,18 @@ package enum ExpiredRead: Hashable, Sendable {
     }
 }
 
-/// From when on a read of a fresh value also has it loaded again.
+/// The point in a value's lifetime after which a read also triggers a background refresh.
 package struct RefreshPoint: Hashable, Sendable {
-    /// Of the time to live, in 65,536ths.
+    /// The fraction of the time to live, in units of 1/65,536.
     private let share: UInt64
     private static let whole: UInt64 = 1 << 16
 
-    /// - Parameter share: 0..<1 of the time to live; what is outside counts as the nearest of these.
+    /// - Parameter share: The fraction of the time to live. It is clamped to the range from 0 to 1.
     package init(_ share: Double) { self.share = UInt64(max(0, min(share, 1)) * Double(Self.whole)) }
 
-    /// Key and stamp decide between the share and halfway from there to the end, so that what was loaded together is not loaded together again.
-    /// - Parameter leftMilliseconds: of the time to live; nil: it does not end.
+    /// Whether a value is due for a refresh. The key and stamp add a jitter of up to half of the lifetime that remains after the configured
+    /// point, so that values which were loaded together are not refreshed together.
+    /// - Parameter leftMilliseconds: The remaining time to live, or `nil` if the value does not expire.
     package func isReached(hash: UInt64, stamp: Stamp, leftMilliseconds: UInt64?, nowMilliseconds: UInt64) -> Bool {
         guard let left = leftMilliseconds, left > 0 else { return false }
         let age = nowMilliseconds > stamp.milliseconds ? nowMilliseconds - stamp.milliseconds : 0

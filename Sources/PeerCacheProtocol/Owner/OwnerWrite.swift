@@ -14,7 +14,7 @@ package struct OwnerWrite: Sendable {
         case superseded
         /// The caller has already given up, so the write was not stored.
         case tooLate
-        /// Another write came between the two steps of an update, so the update was not stored.
+        /// Another write changed the key between an update's read and its write, so the update was not stored.
         case overtaken
     }
 
@@ -38,8 +38,7 @@ package struct OwnerWrite: Sendable {
 
     /// Returns the write's stamp, or `nil` if it must not be stored. Call this under the same store lock that stores the write.
     ///
-    /// The lock fences the write. A successor reads the slot after this peer has stopped serving it, so it sees every write that passed.
-    ///
+    /// The lock fences the write. A successor reads the slot after this peer has stopped serving it, so it sees every accepted write.
     /// - Parameter mint: Returns a new stamp above the given one, or `nil` if the caller has given up.
     package mutating func stamp(above known: Stamp, mint: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
         var stamp: Stamp?
@@ -63,7 +62,7 @@ package struct OwnerWrite: Sendable {
         holdsLease && generation == current
     }
 
-    /// - Parameter others: The number of replicas.
+    /// - Parameter others: The number of replicas other than the owner.
     package func next(after result: WriteResult, others: Int) -> Step {
         switch result {
         case .refused: return rejection

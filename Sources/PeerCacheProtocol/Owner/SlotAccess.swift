@@ -1,6 +1,5 @@
-/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "At the owner"`).
-///
-/// This is a snapshot, which the driver creates again for each check.
+/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "At the owner"`). The driver creates a new snapshot for
+/// each check.
 package struct SlotAccess: Sendable {
     package enum Admission: Sendable {
         case admitted
@@ -19,14 +18,13 @@ package struct SlotAccess: Sendable {
     package var isServing: Bool { availability == .owner && holdsLease }
 
     /// Whether the copy is in sync, at the owner or at a replica.
-    ///
-    /// - Parameter isHolder: Whether the placement gives this peer a copy of the slot in the key's cache.
+    /// - Parameter isHolder: Whether the placement makes this peer a replica of the slot for the key's cache.
     package func isReadable(isHolder: Bool) -> Bool { isHolder && availability != .unavailable && holdsLease }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
     package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver }
 
     /// Whether the result of a load may be stored. If the placement has changed since the load began, another peer may have owned the key
-    /// meanwhile, so the result is only for the readers that wait for it.
+    /// meanwhile, so the result is only returned to the waiting readers.
     package func mayFill(loadedUnder placement: UInt64, current: UInt64) -> Bool { placement == current && isServing }
 }

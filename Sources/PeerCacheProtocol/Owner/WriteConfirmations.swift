@@ -30,7 +30,6 @@ package struct WriteConfirmations: Sendable {
 
     package init(needed: Int, replicas: Int) { (self.needed, pending) = (needed, replicas) }
 
-    /// Whether enough replicas have confirmed the write.
     package var isConfirmed: Bool { needed <= 0 }
 
     /// Whether the owner can stop waiting.

@@ -1,11 +1,11 @@
 internal import PeerCacheCore
 
-/// Groups slots by their open lists, so that a seal or its answer names each list once.
+/// Groups slots by their open voter lists, so that a seal or its response contains each list only once.
 ///
 /// A placement change groups hundreds of thousands of lists, so they are compared in place and never copied for a lookup.
 struct ListGroups {
     private(set) var lists: [OpenList] = []
-    /// The positions in ``lists``, by ``VoterList/fingerprint``. Lists with the same one are chained through ``collisions``.
+    /// The positions in ``lists``, by ``VoterList/fingerprint``. Lists with equal fingerprints are chained through ``collisions``.
     private var positions: [UInt64: Int] = [:]  // Used only for lookups.
     private var collisions: [Int?] = []
 

@@ -1,34 +1,34 @@
 package import PeerCacheCore
 
-/// One read of a strict cache. It asks voters until it has the newest value held by any of them, R voters that know nothing newer, and W that
-/// know nothing older. Voters that know something older get the value before the read returns it, so that no later read returns less.
+/// The caller's state machine for one read of a strict cache. Voters are identified by their position in the slot's list.
 ///
-/// A pure value. Voters are named by their position in the slot's list.
+/// The read completes when it has the newest reported value, R voters know of nothing newer, and W voters know of nothing older. It first
+/// writes the value back to lagging voters, so that no later read returns an older value.
 package struct QuorumRead: Sendable {
     package enum Step: Hashable, Sendable {
-        /// Ask these; the first few are asked at once.
+        /// Query these voters. The first few are queried concurrently.
         case ask([Int])
-        /// Ask this one for the value: it held the newest.
+        /// Fetch the value from this voter, which reported the newest entry.
         case askForValue(Int)
-        /// Bring these up to the value, and wait for their acks.
+        /// Write the value back to these voters, and wait for their acknowledgements.
         case write(Stamp, to: [Int])
         case wait
         case hit(Stamp, valueFrom: Int)
-        /// No value; `guard` is the highest stamp seen.
+        /// The key has no value. `guard` is the highest stamp that was reported.
         case miss(guard: Stamp)
-        /// Too few voters answered: nobody knows.
+        /// Too few voters responded, so the result is unknown.
         case noQuorum
     }
 
-    /// What a voter knows of the key.
+    /// A voter's response about the key.
     package struct Answer: Hashable, Sendable {
-        /// Stamp of the entry; without one, the floor of its bucket.
+        /// The entry's stamp, or the bucket's eviction watermark if the voter has no entry.
         package var guardStamp: Stamp
         package var isHeld: Bool
         package var isTombstone: Bool
-        /// The answer brought the value.
+        /// Whether the response included the value.
         package var hasValue: Bool
-        /// ``SourceVersion`` of what is held; 0: the cache has none.
+        /// The entry's ``SourceVersion``, or zero if the cache has no source versions.
         package var version: UInt64
 
         package init(guardStamp: Stamp, isHeld: Bool, isTombstone: Bool = false, hasValue: Bool = false, version: UInt64 = 0) {
@@ -36,15 +36,15 @@ package struct QuorumRead: Sendable {
             (self.isTombstone, self.hasValue, self.version) = (isTombstone, hasValue, version)
         }
 
-        /// Of two things held: by version, then by stamp.
+        /// Compares two entries by source version, and then by stamp.
         func isOlder(than other: Answer) -> Bool {
             version != other.version ? version < other.version : guardStamp < other.guardStamp
         }
 
-        /// What the voter knows is not newer than what another one holds: it may have forgotten nothing better.
+        /// Whether this voter cannot have dropped an entry that is newer than `newest`.
         func isNotNewer(than newest: Answer) -> Bool { isHeld || guardStamp <= newest.guardStamp }
 
-        /// The voter holds nothing older, and takes nothing older in. Of versions a floor says nothing.
+        /// Whether this voter neither has nor would accept an entry older than `newest`. A watermark cannot reject older source versions.
         func isNotOlder(than newest: Answer) -> Bool {
             isHeld ? !isOlder(than: newest) : newest.version == 0 && guardStamp >= newest.guardStamp
         }
@@ -52,7 +52,7 @@ package struct QuorumRead: Sendable {
         func isSame(as other: Answer) -> Bool { isHeld && guardStamp == other.guardStamp && version == other.version }
     }
 
-    /// ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
+    /// The ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
     package private(set) var version: UInt64 = 0
 
     private enum Voter: Sendable, Equatable {
@@ -64,16 +64,16 @@ package struct QuorumRead: Sendable {
     private let answersMin: Int
     private var voters: [Voter]
     private enum Write: Sendable, Equatable { case none, sent(version: UInt64), failed }
-    /// By voter: whether the newest value was sent to it.
+    /// The state of the write-back to each voter.
     private var writes: [Write]
-    /// The voter that is being asked for the value.
+    /// The voter from which the value is being fetched.
     private var asking: Int?
-    /// Voters that have been asked for it.
+    /// The voters that have already been asked for the value.
     private var tried: [Int] = []
 
     /// - Parameters:
-    ///   - voters: how many are in the slot's list.
-    ///   - answersMin: voters that must have answered before the key counts as missed; at least R.
+    ///   - voters: The number of voters in the slot's list.
+    ///   - answersMin: The number of responses needed to report a miss. It is raised to at least R.
     package init(_ scheme: QuorumScheme, voters: Int, answersMin: Int = 0) {
         self.scheme = scheme
         self.answersMin = max(answersMin, scheme.readFrom)
@@ -87,16 +87,16 @@ package struct QuorumRead: Sendable {
         voters[voter] = .answered(answer)
     }
 
-    /// It does not answer, does not vote, or took nothing in.
+    /// Records that a voter did not respond, abstained, or did not store the write-back.
     package mutating func failed(_ voter: Int) {
         guard voters.indices.contains(voter) else { return }
         if asking == voter { asking = nil }
         if case .sent = writes[voter] { writes[voter] = .failed }
-        if case .answered = voters[voter] { return }  // what it said before still holds
+        if case .answered = voters[voter] { return }  // Its earlier response is still valid.
         voters[voter] = .silent
     }
 
-    /// It has taken the value in, or knows something newer; in caches without versions also: its floor is as high.
+    /// Records that a voter has stored the value or a newer entry. Without source versions, a watermark at or above the stamp counts too.
     package mutating func acked(_ voter: Int, _ stamp: Stamp) {
         guard voters.indices.contains(voter) else { return }
         guard case .sent(let version) = writes[voter] else { return }
@@ -106,10 +106,10 @@ package struct QuorumRead: Sendable {
         voters[voter] = .answered(written)
     }
 
-    /// Asks everybody else now: somebody takes long.
+    /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
     package mutating func hurry() -> [Int] { take(voters.count) }
 
-    /// What to do next; `.ask` and `.write` count as done.
+    /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
     package mutating func next() -> Step {
         let answers = voters.enumerated().compactMap { position, voter -> (Int, Answer)? in
             if case .answered(let answer) = voter { (position, answer) } else { nil }
@@ -121,7 +121,7 @@ package struct QuorumRead: Sendable {
         }
         let stamp = newest.guardStamp
         let highest = answers.map(\.1.guardStamp).max() ?? .zero
-        // Whoever dropped something newer may have forgotten better.
+        // A voter with a higher watermark may have dropped a newer value, so it cannot confirm this one.
         guard answers.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
             let otherwise = missed(answers.count, highest)
             return askMore(

@@ -1,13 +1,13 @@
 package import PeerCacheCore
 
-/// How many voters a strict cache has and asks: N, R and W with R + W > N, so that every read asks a voter that has the last completed write.
-/// After Gifford, "Weighted Voting for Replicated Data", 1979.
+/// The quorum sizes of a strict cache: N voters, of which R serve a read and W store a write. Because R + W > N, every read reaches a voter
+/// that has the last completed write. See Gifford, "Weighted Voting for Replicated Data", 1979.
 package struct QuorumScheme: Hashable, Comparable, Sendable {
     package var copies: Int
     package var readFrom: Int
     package var ackedBy: Int
 
-    /// Nil unless 1 ≤ R, W ≤ N ≤ 7 and R + W > N.
+    /// Returns `nil` unless 1 ≤ R, W ≤ N ≤ 7 and R + W > N.
     package init?(copies: Int, readFrom: Int, ackedBy: Int) {
         guard (1...Placement.ranksMax).contains(copies), (1...copies).contains(readFrom), (1...copies).contains(ackedBy),
             readFrom + ackedBy > copies
@@ -15,20 +15,20 @@ package struct QuorumScheme: Hashable, Comparable, Sendable {
         (self.copies, self.readFrom, self.ackedBy) = (copies, readFrom, ackedBy)
     }
 
-    /// Voters that a cluster must have for an operation, and that a read asks first.
+    /// The number of voters that an operation needs. A read queries this many first.
     package var votersMin: Int { max(readFrom, ackedBy) }
 
-    /// Of a list of `count` voters, how many must have left it before others may vote: Q = max(n − min(R, W) + 1, ⌊n/2⌋ + 1). Those that stay are
-    /// too few to read or to write, and any two sets of Q have a voter in common.
+    /// Returns Q, the number of voters that must leave a list of n = `count` before its successors may vote. With Q = max(n − min(R, W) +
+    /// 1, ⌊n/2⌋ + 1), the remaining voters are too few to read or write, and any two sets of Q voters overlap.
     package func sealQuorum(of count: Int) -> Int { max(count - min(readFrom, ackedBy) + 1, count / 2 + 1) }
 
-    /// Voters that must know the lease of a load before the loader starts, so that each later write mints above it.
+    /// The number of voters that must know a load's lease before the loader starts, so that every later write gets a higher stamp.
     package var leaseQuorum: Int { max(readFrom, copies - readFrom + 1) }
 
-    /// On the wire.
+    /// The scheme's wire encoding.
     package var code: UInt32 { UInt32(copies | readFrom << 4 | ackedBy << 8) }
 
-    /// Nil unless the numbers are those of a scheme.
+    /// Returns `nil` if `code` does not encode a valid scheme.
     package init?(code: UInt32) {
         guard code < 4_096 else { return nil }
         self.init(copies: Int(code & 15), readFrom: Int(code >> 4 & 15), ackedBy: Int(code >> 8))
@@ -39,23 +39,25 @@ package struct QuorumScheme: Hashable, Comparable, Sendable {
     }
 }
 
-/// Peers that may still vote together on a slot, under a placement of the past.
+/// The voters of a slot under an earlier placement, which may still form a quorum. The *reporter* is the peer that sent this record.
 package struct VoterList: Hashable, Sendable {
-    /// Placements that are remembered of one list.
+    /// The maximum number of placements that are remembered per list.
     package static let placementsMax = 4
 
-    /// Ascending.
+    /// The voters' IDs, in ascending order.
     package let voters: [PeerID]
-    /// Clock at which a peer that tells of it took the placement; 0: it never did. Whoever has forgotten the slot since has no say.
+    /// The clock reading at which the reporter adopted the placement, or zero if it never did. A peer that has discarded the slot since
+    /// then cannot vouch for the list.
     package var entered: UInt64
-    /// Placements with these voters under which the peer that tells of it voted, the latest last.
+    /// The digests of the placements with these voters under which the reporter voted, oldest first.
     package var voted: [UInt64]
-    /// Clocks at which it last voted under these, on whichever slot, in the same order; 0: unknown.
+    /// The clock reading of the reporter's last vote on any slot under each placement in `voted`. Zero means unknown.
     package var votedAt: [UInt64]
-    /// The latest clock of any peer that told of the list: when it took a placement with these voters, when it last voted there, or that of a
-    /// former vote of which it heard from whoever might vote there; 0: somebody did not say. Who voted later than that came after this list.
+    /// The clock reading that dates this list. A vote with a later reading was cast after this list. It is the maximum, over all reporters,
+    /// of when they adopted a placement with these voters, when they last voted there, and the earlier votes that its potential voters told
+    /// them about. Zero means that some reporter did not send it.
     package var since: UInt64
-    /// Placements under which somebody voted who had heard from enough of these voters: once enough vote there, this list matters no more.
+    /// The placements under which a peer voted after sealing enough of these voters. The list is closed once enough peers vote there.
     package var closers: [UInt64]
 
     package init(
@@ -66,10 +68,10 @@ package struct VoterList: Hashable, Sendable {
         (self.since, self.entered, self.voted, self.votedAt, self.closers) = (since, entered, voted, votedAt, closers)
     }
 
-    /// The same for the same voters, and hardly ever for others. Cheaper to hash than they are.
+    /// A checksum of the voters that is cheaper to hash than the array. Different sets of voters rarely share it.
     let votersSum: UInt64
 
-    /// A cheap hash, because lists are grouped by the hundred thousand when members change.
+    /// A cheap hash, because a membership change groups hundreds of thousands of lists.
     var fingerprint: UInt64 { ((votersSum &* 31 &+ since) &* 31 &+ entered) &* 31 &+ (closers.last ?? 0) &+ (votedAt.last ?? 0) }
 
     package func hash(into hasher: inout Hasher) { hasher.combine(fingerprint) }
@@ -77,7 +79,7 @@ package struct VoterList: Hashable, Sendable {
     mutating func hear(since other: UInt64) { since = since == 0 || other == 0 ? 0 : max(since, other) }
 }
 
-/// The lists of one slot. Two of the same voters are one: what closes it is the same.
+/// The open voter lists of one slot. Lists with the same voters are merged, because the same condition closes them.
 package struct OpenLists: Hashable, Sendable {
     package private(set) var lists: [VoterList] = []
 
@@ -87,8 +89,8 @@ package struct OpenLists: Hashable, Sendable {
 
     package subscript(voters: [PeerID]) -> VoterList? { lists.first { $0.voters == voters } }
 
-    /// Takes over what another peer tells. A list is closed only if all say so.
-    /// - Returns: whether that changes what is open.
+    /// Merges a list that another peer has reported. A list counts as closed only if all reporters agree.
+    /// - Returns: Whether the open lists have changed.
     @discardableResult package mutating func hear(_ list: VoterList) -> Bool {
         // This runs for every list of every slot in a seal, so it avoids copying lists and comparing their voters.
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
@@ -111,9 +113,9 @@ package struct OpenLists: Hashable, Sendable {
         return closers != known
     }
 
-    /// This peer leaves a placement.
+    /// Records that this peer is leaving a placement.
     /// - Parameters:
-    ///   - votedAt: clock of its last vote there; nil: it has not voted.
+    ///   - votedAt: The clock reading of its last vote under that placement, or `nil` if it did not vote.
     ///   - shared: The lists that other slots have already left. Equal lists share their arrays, which makes comparing them cheap.
     mutating func leave(
         _ voters: [PeerID], entered: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
@@ -124,7 +126,7 @@ package struct OpenLists: Hashable, Sendable {
         list.entered = entered
         list.closers = []
         if let votedAt {
-            // A digest comes back when all that came and went since is forgotten. Named twice, it would count as the votes of two.
+            // A digest can recur once departed members have been purged. Listing it twice would count this peer as two voters.
             if let position = list.voted.firstIndex(of: placement) {
                 list.voted.remove(at: position)
                 list.votedAt.remove(at: position)
@@ -136,10 +138,10 @@ package struct OpenLists: Hashable, Sendable {
         lists.append(shared.insert(list).memberAfterInsert)
     }
 
-    /// Leaves those in which this peer voted.
+    /// Removes the lists in which this peer did not vote.
     mutating func dropUnvoted() { lists.removeAll { $0.voted.isEmpty } }
 
-    /// This peer voted under a placement, after enough of these lists had been left.
+    /// Records that this peer voted under the `closers` placements, after enough voters had left these lists.
     mutating func close(by closers: [UInt64]) {
         for position in lists.indices { lists[position].closers = closers }
     }

@@ -1,22 +1,22 @@
 package import PeerCacheCore
 
-/// One write of a strict cache, in two phases. R voters tell the highest stamp that they know of the key; one stamp is minted above these; and W
-/// voters must take the content in. After Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995.
+/// The caller's state machine for one write to a strict cache. Voters are identified by their position in the slot's list.
 ///
-/// A pure value. Voters are named by their position in the slot's list.
+/// First, R voters report their latest known stamps for the key. The caller then mints a higher stamp, and W voters must store the write.
+/// See Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995.
 package struct QuorumWrite: Sendable {
     package enum Step: Hashable, Sendable {
-        /// Ask these for their guards.
+        /// Ask these voters for their latest known stamps.
         case ask([Int])
         /// Mint a stamp above this one and call ``minted(_:)``.
         case mint(above: Stamp)
-        /// Send the content to all voters.
+        /// Send the write to all voters.
         case write(Stamp)
         case wait
         case done(Stamp)
-        /// Too few can answer; the write may have taken effect if a stamp was minted.
+        /// Too few voters can respond. The write may have taken effect if a stamp was minted.
         case noQuorum
-        /// So many voters can never hold this write that it is of no use to send it again under this placement.
+        /// Too many voters can never store this write, so retrying under this placement is pointless.
         case forgotten(Stamp)
     }
 
@@ -28,10 +28,10 @@ package struct QuorumWrite: Sendable {
     private var highest = Stamp.zero
     private var acks: [Ack]
     private var isWritten = false
-    /// Minted, once and for ever.
+    /// The write's stamp, which never changes once it has been minted.
     package private(set) var stamp: Stamp?
 
-    /// - Parameter stamp: of a former attempt under another placement, or of a lease; nil: to be minted.
+    /// - Parameter stamp: The stamp of a lease or of an attempt under an earlier placement, or `nil` to mint a new one.
     package init(_ scheme: QuorumScheme, voters: Int, stamp: Stamp?) {
         self.scheme = scheme
         self.voters = Array(repeating: .unasked, count: max(0, voters))
@@ -39,7 +39,7 @@ package struct QuorumWrite: Sendable {
         acks = Array(repeating: .none, count: max(0, voters))
     }
 
-    /// A guard came.
+    /// Records a voter's latest known stamp.
     package mutating func answered(_ voter: Int, guard stamp: Stamp) {
         guard voters.indices.contains(voter), voters[voter] != .answered else { return }
         voters[voter] = .answered
@@ -53,21 +53,21 @@ package struct QuorumWrite: Sendable {
 
     package mutating func minted(_ stamp: Stamp) { self.stamp = self.stamp ?? stamp }
 
-    /// A voter has taken the content in, or has something newer.
+    /// Records that a voter has stored the write or has a newer entry.
     package mutating func acked(_ voter: Int) { if acks.indices.contains(voter) { acks[voter] = .given } }
 
-    /// A voter has not, and may when it is asked again.
+    /// Records that a voter has rejected the write, but may accept a retry.
     package mutating func refused(_ voter: Int) { note(.refused, voter) }
 
-    /// A voter cannot keep the content. That is final: its floor is at the stamp, which stays the same.
+    /// Records that a voter cannot store the write. This is final, because its watermark has reached the stamp, which retries keep.
     package mutating func forgot(_ voter: Int) { note(.forgotten, voter) }
 
     private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }
 
-    /// Asks everybody else now: somebody takes long.
+    /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
     package mutating func hurry() -> [Int] { stamp == nil ? take(voters.count) : [] }
 
-    /// What to do next; `.ask` and `.write` count as done.
+    /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
     package mutating func next() -> Step {
         guard voters.count >= scheme.votersMin else { return .noQuorum }
         if let stamp {

@@ -1,11 +1,11 @@
 internal import PeerCacheCore
 
-/// Slots to be fetched from one holder, in pages, one at a time.
+/// The slots that a `VoterMachine` fetches from one peer, one transfer batch at a time.
 struct SlotQueue: Sendable {
-    /// Slots to be fetched; those before `first` have been.
+    /// The queued slots. Those before `first` have already been fetched.
     private(set) var slots: [Slot] = []
     private var first = 0
-    /// Where to go on in the slot that is next.
+    /// The bucket at which the transfer of the next slot continues.
     var bucket = 0
     var call: UInt64?
     var retryAt: Instant?
@@ -14,16 +14,16 @@ struct SlotQueue: Sendable {
 
     mutating func append(_ slot: Slot) { slots.append(slot) }
 
-    /// O(slots that wait).
+    /// - Complexity: O(queued slots).
     mutating func remove(_ gone: SlotSet) {
         guard let next = rest.first, rest.contains(where: { gone.contains($0) }) else { return }
         (slots, first) = (rest.filter { !gone.contains($0) }, 0)
         if gone.contains(next) { bucket = 0 }
-        call = nil  // it may bring a page that is not for what comes next
+        call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
 
-    /// The first `count` slots of a request are done, and `next` is where the one behind them goes on. Some may have been removed meanwhile.
-    /// - Returns: false if the page brought nothing, or names more slots than were asked for.
+    /// Records that a batch finished the request's first `count` slots, some of which may have been removed, and stopped at bucket `next`.
+    /// - Returns: `false` if the batch made no progress, or reports more slots than were requested.
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
         let asked = request.slots
         guard count > 0 || next > request.bucket, count <= asked.count else { return false }

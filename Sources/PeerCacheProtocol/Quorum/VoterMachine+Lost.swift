@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
-/// Slots that this peer lost: it keeps their entries until all new voters vote.
+/// Cleans up after a placement change. A peer keeps the entries of a slot that has moved away until all the new voters are voting.
 extension VoterMachine {
-    /// Asks the voters of slots that this peer has lost, or votes on itself, whether they vote. When all do, nobody needs the former lists.
+    /// Polls the voters of the slots that this peer has lost or votes on. Once all of them are voting, the old lists can be dropped.
     mutating func query(_ effects: inout [Effect]) {
         guard queryAt.map({ $0 <= now }) ?? true else { return }
         queryAt = now + configuration.queryEvery
@@ -23,13 +23,12 @@ extension VoterMachine {
         calls.values.contains { if case .query(peer, _) = $0 { true } else { false } }  // The order does not matter.
     }
 
-    /// Slots for which this peer keeps entries or lists only until all of their voters vote.
+    /// The slots whose entries or lists this peer keeps only until all their voters are voting.
     private var unfinished: SlotSet { held.subtracting(mine).union(listed).subtracting(silent).subtracting(left) }
 
-    /// Drops what is kept for a slot if all of its voters vote. This should happen promptly, because every list that is still open at the
+    /// Drops a slot's old state if all its voters are voting. This should happen promptly, because every list that is still open at the
     /// next placement change makes that change slower.
-    ///
-    /// - Returns: The voters that are not known to vote yet.
+    /// - Returns: The voters that are not known to be voting yet.
     @discardableResult private mutating func finish(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
         let voters = voters(slot)
         let silent = voters.filter { $0 != me && told[$0]?.voting.contains(slot) != true }
@@ -45,14 +44,14 @@ extension VoterMachine {
         for slot in answer.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
     }
 
-    /// All voters vote. Whoever is asked from now on has left this list or a later one, so the former lists need no mention.
+    /// Drops the old lists once all voters are voting. Any voter that is sealed from now on leaves this list or a later one.
     private mutating func close(_ slot: Slot) {
         lists[slot.index] = OpenLists()
         listed.remove(slot)
     }
 
-    /// The new voters know all that this peer knew. It names their list to whoever asks it, until it sees that all voters of a later list vote, or
-    /// votes itself.
+    /// Discards a slot, because its new voters know everything that this peer knew. This peer keeps reporting their list until it votes
+    /// itself, or sees that all voters of a later list are voting.
     private mutating func forget(_ slot: Slot, _ effects: inout [Effect]) {
         close(slot)
         lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])

@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 
-/// Fetches the entries and floors of a slot from its former voters. An entry goes if one of them does not have it and has a floor that is as high as
-/// its stamp: that voter has dropped it, or something newer.
+/// Fetches a slot's entries and eviction watermarks from its former voters. An entry is discarded if one of them lacks it and has a
+/// watermark at or above its stamp, because that voter has dropped the entry or a newer one.
 extension VoterMachine {
-    /// Votes when all of these have been merged.
+    /// Fetches the slot from these peers. This peer starts voting once it has merged the data of all of them.
     mutating func fetch(_ slot: Slot, from peers: [PeerID], _ effects: inout [Effect]) {
         if peers.isEmpty { return vote(slot) }
         sourcesLeft[slot.index] = UInt8(clamping: peers.count)

@@ -1,14 +1,14 @@
 internal import PeerCacheCore
 
-/// Asks the former voters to leave their lists, and votes when enough have.
+/// Seals the former voters of a slot, and starts voting once enough of them have left their lists.
 extension VoterMachine {
-    // MARK: Asking
+    // MARK: Sending seals
 
-    /// The known lists of these slots have changed: everybody is asked again with the new ones, and former answers do not count.
+    /// Repeats the seals for slots whose known lists have changed. Responses to the earlier seals no longer count.
     mutating func listsChanged(_ slots: SlotSet) {
         if slots.isEmpty { return }
         told.updateAll { _, told in told.sealed.subtract(slots) }
-        for id in calls.keys {  // each entry by itself: the order does not matter
+        for id in calls.keys {  // The order does not matter, because each entry is updated independently.
             guard case .seal(let peer, let asked) = calls[id] else { continue }
             calls[id] = .seal(peer, asked.subtracting(slots))
         }
@@ -23,7 +23,7 @@ extension VoterMachine {
         evaluate(slot, &effects)
     }
 
-    /// The voters of the slot and of its open lists; everybody if no list is known.
+    /// Returns the voters of the slot and of its open lists, or all members if no list is known.
     private func recipients(_ slot: Slot) -> [PeerID] {
         let open = lists[slot.index].lists
         if open.isEmpty { return present }
@@ -31,17 +31,17 @@ extension VoterMachine {
         return present.filter { peer in current.contains(peer) || open.contains { $0.voters.contains(peer) } }
     }
 
-    /// Time between two rounds of questions. It grows with the time without a vote, as voters may be lost for good.
+    /// Returns the delay between two rounds of seals. It grows while this peer cannot vote, because the voters may be permanently lost.
     func pause(_ shortest: Duration) -> Duration { max(shortest, min((now - enteredAt) / 8, shortest * 16)) }
 
-    /// Whoever could not vote yet when it answered may do so now.
+    /// Repeats the seals periodically, because a peer that was not voting when it responded may be voting now.
     mutating func askAgain() {
         guard silentCount > 0, askAgainAt.map({ $0 <= now }) ?? true else { return }
         askAgainAt = now + pause(configuration.askAgainEvery)
         guard calls.values.allSatisfy({ if case .query = $0 { true } else { false } }) else { return }  // The order does not matter.
         timesAsked += 1
         for slot in silent.slots where sourcesLeft[slot.index] == 0 {
-            // Now and then everybody, in case the voters do not know enough.
+            // Every eighth round goes to all members, in case the voters do not know enough.
             for peer in timesAsked % 8 == 0 ? present : recipients(slot) { toAsk.insert(slot, for: peer) }
         }
     }
@@ -49,7 +49,7 @@ extension VoterMachine {
     mutating func ask(_ effects: inout [Effect]) {
         for peer in toAsk.keys {
             guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = toAsk[peer] else { continue }
-            // Each answer can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
+            // Each response can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
             if isSealing(peer) { continue }
             let all = slots.subtracting(voting).intersection(mine).slots
             for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
@@ -69,7 +69,7 @@ extension VoterMachine {
         calls.values.contains { if case .seal(peer, _) = $0 { true } else { false } }  // The order does not matter.
     }
 
-    // MARK: Answers
+    // MARK: Handling responses
 
     mutating func sealAnswered(by peer: PeerID, asked slots: SlotSet, _ answer: Answer, _ effects: inout [Effect]) {
         guard case .sealed(let answer) = answer else {
@@ -119,7 +119,7 @@ extension VoterMachine {
 
     // MARK: Voting
 
-    /// Votes on the slot, or fetches what it takes, if enough peers have answered.
+    /// If enough peers have responded, starts voting on the slot or fetches the data that is needed first.
     mutating func evaluate(_ slot: Slot, _ effects: inout [Effect]) {
         guard mine.contains(slot), !voting.contains(slot), sourcesLeft[slot.index] == 0 else { return }
         let all = voters(slot)
@@ -143,9 +143,9 @@ extension VoterMachine {
             return fetch(slot, from: peers, &effects)
         case .nobodyVoted: break
         }
-        // Those that vote already came to the same result, and have every entry.
+        // The peers that are already voting reached the same conclusion, and have every entry.
         if !voters.isEmpty, founded.contains(slot) { return fetch(slot, from: voters, &effects) }
-        // All members say that nothing can have been completed in any former list: the slot begins with nothing.
+        // If all members confirm that no write can have completed in an earlier list, the slot starts empty.
         guard !founded.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
             present.allSatisfy({ told[$0]?.sealed.contains(slot) == true })
         else { return }
@@ -156,7 +156,7 @@ extension VoterMachine {
 
     private var hasGathered: Bool { now - enteredAt >= configuration.gatherFor }
 
-    /// Votes without those that have not answered.
+    /// Stops waiting for the voters that have not responded within `gatherFor`.
     mutating func goOn(_ effects: inout [Effect]) {
         guard !hasGoneOn, hasGathered else { return }
         hasGoneOn = true
@@ -171,7 +171,7 @@ extension VoterMachine {
         toAsk.updateAll { _, slots in slots.remove(slot) }
     }
 
-    /// The voters of a slot are gone for good: after a while it begins anew, if the application says so.
+    /// Restarts the slots that have been unavailable for `resetAfter`, if that is configured, assuming that their voters are lost.
     mutating func resetSilent(_ effects: inout [Effect]) {
         guard let resetAfter = configuration.resetAfter, silentCount > 0, now - enteredAt >= resetAfter,
             present.count + 1 >= configuration.minimumPeers

@@ -1,31 +1,31 @@
 internal import PeerCacheCore
 
-/// Whether what those say that voted before is enough, and from whom to learn what they knew.
+/// Decides whether the former voters' responses allow this peer to vote, and which peers it must fetch the slot from first.
 extension VoterMachine {
     enum Verdict {
         case wait
-        /// No former list can have completed anything.
+        /// No write can have completed in any earlier list.
         case nobodyVoted
-        /// Enough have left every list that matters. No peers: what this one holds is enough.
+        /// Enough voters have left every relevant list. If there are no peers to fetch from, the local data is sufficient.
         case fetch([PeerID], isAll: Bool)
     }
 
-    /// Who voted under one placement, and the clocks at which they did, as far as they are known. The last vote of each is told apart.
+    /// The peers that voted under one placement, with the times of their votes if known. `isLast` marks a peer's last vote in the list.
     private struct Voted {
         let placement: UInt64
         var voters: [PeerID] = []
         var timed: [(peer: PeerID, at: UInt64, isLast: Bool)] = []
     }
 
-    /// What is known of the voters of one list.
+    /// A summary of the responses from one list's voters.
     private struct Standings {
-        /// They have left it, and still have what they had there.
+        /// The voters that have left the list and still have their data from it.
         var left: [PeerID] = []
-        /// Of these, how many never voted there.
+        /// The number of peers in `left` that never voted in the list.
         var idle = 0
-        /// Of these, who voted, by placement.
+        /// The peers in `left` that did vote, grouped by placement.
         var voted: [Voted] = []
-        /// How many have left it and forgotten what they had there, because all voters of a later list voted.
+        /// The number of voters that have left the list and discarded the slot, because all voters of a later list were voting.
         var forgot = 0
     }
 
@@ -41,7 +41,8 @@ extension VoterMachine {
                 forgottenAt = told.forgottenAt(slot)
             }
             guard forgottenAt <= own?.entered ?? 0 else {
-                // Whoever forgets drops the list. If it still names it, it only tells a later clock than that of its forgetting (``SlotsSince``).
+                // A peer drops the list when it discards the slot. If it still reports the list, then it discarded the slot earlier, and
+                // the reported time was rounded up (``SlotsSince``).
                 if own?.entered ?? 0 == 0 { standings.forgot += 1 }
                 continue
             }
@@ -62,20 +63,18 @@ extension VoterMachine {
         return standings
     }
 
-    /// Whether enough voters of each former list have left it, and from whom to learn what they knew.
+    /// Decides whether enough voters have left each earlier list, and which peers to fetch the slot from.
     ///
-    /// Any Q voters of a list know, together, all that was completed there. If Q of them voted under one of its placements, they also know all
-    /// that had been completed before. If not, the older lists must be asked themselves: a voter of the list that never voted may know nothing of
-    /// them.
+    /// Any Q voters of a list together know every write that completed in it. If Q of them voted under the same placement, they also know
+    /// all earlier writes. Otherwise the older lists must be consulted too, because a peer that never voted may know nothing about them.
     ///
-    /// A peer that has forgotten the slot had seen before that all voters of a later list vote. Those know what it knew, and as it names their list,
-    /// they are asked.
+    /// A peer discards a slot only after all voters of a later list are voting. They have its data, and it reports their list instead.
     ///
-    /// Clocks tell which list came first: before a peer votes it hears the clocks of all earlier votes (``dateVotes(_:)``), so its own is later. A
-    /// list that is older than the votes of Q voters came before these, and need not be asked.
+    /// Clock readings order the lists, because a peer learns the times of all earlier votes before it votes (``dateVotes(_:)``). A list
+    /// that is older than the votes of Q voters therefore preceded them, and can be skipped.
     ///
-    /// A peer that has voted elsewhere since may not name what came between any more; it knew that when it voted. So if the last vote of each peer
-    /// does not decide it, all votes of a known clock count, and Q of those that cast them are asked for all they know, whoever else is.
+    /// A peer that has since voted elsewhere may no longer report the lists in between, although it had their data when it voted. If the
+    /// peers' last votes are inconclusive, all votes with a known time count, and the slot is also fetched from Q peers that cast them.
     func verdict(_ slot: Slot) -> Verdict {
         let verdict = verdict(slot, byEarlierVotes: false)
         if case .wait = verdict { return self.verdict(slot, byEarlierVotes: true) }
@@ -104,7 +103,8 @@ extension VoterMachine {
             isOpen = true
             let settled = standings.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in settled.isEmpty ? [standings.left] : Array(settled) {
-                // This peer is one of the Q, and keeps what it has. Not if the new list has a smaller Q: later too few of it might be asked.
+                // This peer is one of the Q, so its data suffices. That is unsafe if the new list has a smaller Q, because a successor
+                // might then consult too few of its voters.
                 if peers.contains(me), scheme.sealQuorum(of: list.voters.count) <= mayKeep {
                     isAll = false
                     continue
@@ -121,12 +121,12 @@ extension VoterMachine {
         return isOpen ? .fetch(from, isAll: isAll) : .nobodyVoted
     }
 
-    /// Peers that answered before this one heard of a later vote elsewhere are asked again, so that they hear its clock. One of them may be the only
-    /// one left that can tell others that this peer voted after that vote.
+    /// Seals peers again if they responded before this peer learned of a later vote, so that they learn that vote's time too. One of them
+    /// may become the only survivor that can report that this peer voted after it.
     mutating func dateVotes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)
-        // This is asked for each slot of each answer.
+        // Return early if possible, because this runs for each slot of each response.
         guard leastSince < latest else { return }
         for peer in present {
             guard let told = told[peer], told.sealed.contains(slot), told.since > 0, told.since < latest else { continue }
@@ -135,7 +135,7 @@ extension VoterMachine {
         }
     }
 
-    /// Whether the answers can be enough. Cheap: asked for each slot of each answer.
+    /// A cheap check of whether the responses might be sufficient. It runs for each slot of each response.
     func mayBeEnough(_ slot: Slot) -> Bool {
         let latest = lists[slot.index].lists.reduce(0) { max($0, $1.since) }
         return lists[slot.index].lists.allSatisfy { list in

@@ -1,52 +1,51 @@
 package import PeerCacheCore
 
-/// Decides when this peer may vote on its slots of strict caches. After a change of the placement it does so only when enough of those that voted
-/// before have left their lists, so that nobody can read or write there any more, and when what they knew is here
-/// (`Protocol.md, "Voters of strict caches"`).
+/// Decides when this peer may vote on the slots of strict caches (`Protocol.md, "Voters of strict caches"`). After a placement change, it
+/// votes only once enough former voters have left their lists that no quorum can form there, and it has merged their data.
 ///
-/// A pure state machine: it reads no clock and touches neither store nor network. One per peer and ``QuorumScheme``. After the
-/// reconfiguration of Viewstamped Replication (Liskov and Cowling, 2012), for each slot by itself and without a leader.
+/// This is a pure state machine, with one instance per peer and ``QuorumScheme``. It is based on the reconfiguration protocol of
+/// Viewstamped Replication (Liskov and Cowling, 2012), but runs separately for each slot and has no leader.
 package struct VoterMachine: Sendable {
     package let scheme: QuorumScheme
     let me: PeerID
     let configuration: VoterConfiguration
 
     package internal(set) var placement = Placement.empty
-    /// Clock at which the placement was taken.
+    /// The clock reading at which this peer adopted the placement.
     var entered: UInt64 = 0
-    /// The later of that clock and of the latest vote under a former placement that this peer, or one that asked it, has heard of.
+    /// The later of `entered` and the latest vote under an earlier placement that is known to this peer or to a peer that sealed it.
     var since: UInt64 = 0
-    /// Clock of the last vote under the placement.
+    /// The clock reading of this peer's last vote under the current placement.
     var votedAt: UInt64 = 0
     var enteredAt = Instant.zero
     var present: [PeerID] = []
-    /// Slots in whose lists this peer is.
+    /// The slots for which the placement lists this peer as a voter.
     package internal(set) var mine = SlotSet()
-    /// Slots on which it votes.
+    /// The slots on which this peer is voting.
     package internal(set) var voting = SlotSet()
-    /// Slots on which another peer may vote under the present placement, as it has asked this one to leave the former lists.
+    /// The slots on which another peer may be voting under the current placement, because it has sealed this peer.
     var mayBeOpen = SlotSet()
-    /// By slot: lists of former placements in which somebody may still vote. A peer that votes keeps the lists that it saw closed until all voters
-    /// vote, as it must name them to the others.
+    /// For each slot, the lists of earlier placements that may still form a quorum. A voting peer keeps closed lists until all voters are
+    /// voting, because it must report them to the others.
     package var lists: [OpenLists]
-    /// Slots on which this peer votes and for which it fetched everything that any voter knew.
+    /// The slots on which this peer is voting and for which it fetched everything that any voter knew.
     var knowing = SlotSet()
-    /// Slots that have entries in ``lists``.
+    /// The slots that have entries in ``lists``.
     var listed = SlotSet()
-    /// Slots whose voters, all of them other peers, have all said that they vote.
+    /// The slots that have moved to other peers, all of which have confirmed that they are voting.
     var left = SlotSet()
-    /// Slots of which something is held.
+    /// The slots for which this peer stores data.
     package internal(set) var held = SlotSet()
-    /// Clock at which what was held was forgotten; 0: never.
+    /// For each slot, the clock reading at which this peer last discarded it, or zero.
     var forgottenAt: [UInt64]
-    /// Slots on which somebody has voted under a former placement, as far as this peer knows.
+    /// The slots that are known to have had a vote under an earlier placement.
     var founded = SlotSet()
-    /// Slots on which this peer votes because nobody ever had.
+    /// The slots that this peer bootstrapped, because no peer had ever voted on them.
     var founding = SlotSet()
 
-    // Answers under the present placement.
+    // Responses under the current placement.
     var told = SortedMap<PeerID, Told>()
-    /// By slot: clock of the latest vote that an answer names.
+    /// For each slot, the clock reading of the latest vote in any response.
     var latestVotes: [UInt64]
     /// The lowest ``Told/since`` of all peers.
     var leastSince = UInt64.max
@@ -54,24 +53,23 @@ package struct VoterMachine: Sendable {
     var retryAt = SortedMap<PeerID, Instant>()
     var askAgainAt: Instant?
     var timesAsked = 0
-    /// This peer has gone on without those that have not answered under this placement.
+    /// Whether this peer has stopped waiting for voters that have not responded under this placement.
     var hasGoneOn = false
 
-    // What is fetched before a vote.
-    /// Slots for which everything is fetched that any voter knows.
+    /// The slots whose pending fetch covers everything that any voter knows.
     var fetchesAll = SlotSet()
     var sources = SortedMap<PeerID, SlotQueue>()
-    /// Sources that a slot still waits for; 0: it is not being fetched.
+    /// For each slot, the number of sources that remain to be fetched. Zero means that no fetch is in progress.
     var sourcesLeft: [UInt8]
 
-    // What was lost.
+    /// The time of the next poll of the voters of unfinished slots.
     var queryAt: Instant?
 
-    var calls: [CallID: Call] = [:]  // looked up, never iterated but for its values' sets
+    var calls: [CallID: Call] = [:]  // No result depends on the iteration order.
     var lastCall: CallID = 0
     var now = Instant.zero
 
-    /// What a peer answered under the present placement.
+    /// The combined responses of one peer under the current placement.
     struct Told: Sendable {
         var sealed = SlotSet()
         var voting = SlotSet()
@@ -79,9 +77,9 @@ package struct VoterMachine: Sendable {
         var empty = SlotSet()
         /// The latest ``SealAnswer/since``.
         var since: UInt64 = 0
-        /// From the last answer about each slot.
+        /// The times at which the peer discarded slots, from its latest response about each slot.
         var times: [(slots: SlotSet, forgotten: [SlotsSince])] = []
-        /// Lists that it was in, by ``VoterList/votersSum``, as there may be hundreds. Looked up, never iterated.
+        /// The lists that the peer was in. They are indexed by ``VoterList/votersSum`` because there may be hundreds, and never iterated.
         private var named: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
         func forgottenAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.forgotten[slot] ?? 0 }
@@ -100,7 +98,7 @@ package struct VoterMachine: Sendable {
             let sum = open.list.votersSum
             var same = named.removeValue(forKey: sum) ?? []
             for position in same.indices where same[position].list.voters == open.list.voters {
-                // Most lists have far fewer slots than a set has words.
+                // Remove the slots individually, because most lists have far fewer slots than a `SlotSet` has words.
                 for slot in open.slots { same[position].slots.remove(slot) }
             }
             same.removeAll { $0.slots.isEmpty }
@@ -127,14 +125,14 @@ package struct VoterMachine: Sendable {
         latestVotes = Array(repeating: 0, count: configuration.slotRange.upperBound)
     }
 
-    /// As if made anew, with another id; answers to earlier calls count for nothing.
+    /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
     package mutating func startOver(as me: PeerID) {
         let last = lastCall
         self = VoterMachine(configuration, scheme: scheme, me: me)
         lastCall = last
     }
 
-    /// Takes one input and appends what the shell must do. O(slots of this peer) with each placement, else O(slots of the answer).
+    /// Handles one input and appends its effects. The time is linear in this peer's slots for a placement, or in a response's slots.
     package mutating func handle(_ input: Input, now time: Instant, into effects: inout [Effect]) {
         now = max(now, time)
         let before = voting
@@ -154,17 +152,17 @@ package struct VoterMachine: Sendable {
         if isNew || voting != before { effects.append(.votes(voting)) }
     }
 
-    /// Slots in whose lists this peer is, and on which it does not vote.
+    /// The number of slots for which this peer is a voter but is not voting yet.
     package var silentCount: Int { mine.count - voting.count }
 
     var silent: SlotSet { mine.subtracting(voting) }
 
-    /// Slots that this peer lost and whose new voters do not all vote yet. O(slots).
+    /// The number of slots that have moved away and whose new voters are not all voting yet. This is linear in the number of slots.
     package var owedCount: Int {
-        placement.isEmpty ? 0 : held.subtracting(mine).count  // nobody would take it
+        placement.isEmpty ? 0 : held.subtracting(mine).count  // An empty placement has no peer to hand off to.
     }
 
-    /// Something is under way that wants ticks every few milliseconds.
+    /// Whether the machine needs a tick every few milliseconds.
     package var isBusy: Bool { silentCount > 0 }
 
     func voters(_ slot: Slot) -> [PeerID] { placement.peers(of: slot, copies: scheme.copies) }
@@ -180,11 +178,11 @@ package struct VoterMachine: Sendable {
         case .seal(let peer, let slots): sealAnswered(by: peer, asked: slots, answer, &effects)
         case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, answer, &effects)
         case .pull(let peer, let request): pulled(id, from: peer, request: request, answer, &effects)
-        case nil: break  // asked under a placement of before
+        case nil: break  // The call was made under an earlier placement.
         }
     }
 
-    // MARK: A new placement
+    // MARK: Placement changes
 
     private mutating func replace(by next: Placement, present: [PeerID], _ effects: inout [Effect]) {
         self.present = present
@@ -224,11 +222,11 @@ package struct VoterMachine: Sendable {
         for slot in configuration.slots where mine.contains(slot) { reconsider(slot, &effects) }
     }
 
-    /// Notes what may be going on under the placement that is about to go.
+    /// Records the outgoing placement's list as open, if this peer or another one may have voted in it.
     private mutating func leave(_ slot: Slot, closers: [UInt64], shared: inout Set<VoterList>) {
         let isVoting = voting.contains(slot)
         if isVoting {
-            // If this peer knows all that came before, only the lists in which it voted itself still matter.
+            // If this peer has every earlier write, only the lists in which it voted still matter.
             if knowing.contains(slot) { lists[slot.index].dropUnvoted() }
             lists[slot.index].close(by: closers)
         }
@@ -238,9 +236,9 @@ package struct VoterMachine: Sendable {
             voters(slot), entered: entered, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
     }
 
-    // MARK: Other peers' questions
+    // MARK: Responding to seals
 
-    /// Answers a seal. Nil: not under this placement, or more is told than fits; ask again later.
+    /// Responds to a seal. Returns `nil` if the placements differ or the seal's lists do not fit, in which case the sender retries later.
     package mutating func answer(_ seal: Seal) -> SealAnswer? {
         guard seal.placement == placement.digest else { return nil }
         var answer = SealAnswer(voting: voting.intersection(seal.slots))
@@ -260,7 +258,7 @@ package struct VoterMachine: Sendable {
         return answer
     }
 
-    /// Remembers that the asker may vote soon, and the lists that it knows of. False: there is no room for them.
+    /// Records the seal's lists, and that its sender may start voting soon. Returns `false` if the lists do not fit.
     private mutating func take(_ seal: Seal) -> Bool {
         for open in seal.lists {
             for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {

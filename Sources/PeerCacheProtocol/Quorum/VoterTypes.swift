@@ -4,56 +4,56 @@ extension VoterMachine {
     package typealias CallID = UInt64
 
     package enum Input: Sendable {
-        /// Another placement. `present` are the members that can be asked, without this peer, in order of their ids.
+        /// The placement has changed. `present` lists the other members that can be contacted, in ID order.
         case placement(Placement, present: [PeerID])
-        /// Each ``Effect/call(_:_:to:)`` gets exactly one.
+        /// The driver answers each ``Effect/call(_:_:to:)`` exactly once.
         case answered(CallID, Answer)
         case tick
     }
 
     package enum Question: Sendable {
-        /// Leave the placements of before.
+        /// Asks the peer to leave all earlier placements.
         case seal(Seal)
-        /// Fetch a page and take it in. Entries here that the other peer does not have are dropped if they are older than its floors.
+        /// Fetches and applies a transfer batch. Local entries that the peer lacks are dropped if they are older than its watermarks.
         case pull(PullRequest)
     }
 
     package enum Answer: Sendable {
         case sealed(SealAnswer)
-        /// It has another placement.
+        /// The peer has a different placement.
         case disagrees
-        /// The page has been taken in.
+        /// The transfer batch has been applied.
         case pulled(slots: Int, next: Int, bytes: Int)
-        /// None came, or an unusable one.
+        /// The call failed, or the response was unusable.
         case none
     }
 
-    /// What the shell must do, in this order.
+    /// The driver must carry out the effects in order.
     package enum Effect: Sendable {
         case adopt(Slot)
         case forget(Slot)
-        /// The slots on which this peer votes, under the placement of now.
+        /// Publish the slots on which this peer votes under the current placement.
         case votes(SlotSet)
         case call(CallID, Question, to: PeerID)
-        /// Compare member lists with this peer.
+        /// Exchange member lists with this peer.
         case synchronize(PeerID)
-        /// The slot begins anew: drop all, and raise its floors above every stamp.
+        /// Restart the slot by dropping all its entries and raising its eviction watermarks above every stamp.
         case reset(Slot)
     }
 }
 
-/// A voter's question to the others: under this placement, leave all that came before.
+/// A request by which a new voter fences other peers, which then stop voting under all earlier placements.
 package struct Seal: Hashable, Sendable {
-    /// Most slots of one question: whoever answers does nothing else meanwhile.
+    /// The maximum number of slots per seal. It is limited because the receiver does no other work while it builds the response.
     package static let slotsMax = 1_024
 
     package var placement: UInt64
     package var slots: SlotSet
-    /// Lists that the asker knows of, with the slots that they are lists of.
+    /// The open lists that the sender knows, with their slots.
     package var lists: [OpenList]
-    /// The clock of this placement (``VoterList/since``), as far as the asker knows.
+    /// The sender's time for this placement (``VoterList/since``).
     package var since: UInt64
-    /// Only ``SealAnswer/voting`` is wanted: nobody leaves anything.
+    /// Whether the sender only wants ``SealAnswer/voting``. A query does not fence the receiver.
     package var isQuery: Bool
 
     package init(placement: UInt64, slots: SlotSet, lists: [OpenList] = [], since: UInt64 = 0, isQuery: Bool = false) {
@@ -61,7 +61,7 @@ package struct Seal: Hashable, Sendable {
     }
 }
 
-/// A list and the slots that it is one of.
+/// A voter list, together with the slots for which it is open.
 package struct OpenList: Hashable, Sendable {
     package var list: VoterList
     package var slots: [Slot]
@@ -69,21 +69,21 @@ package struct OpenList: Hashable, Sendable {
     package init(list: VoterList, slots: [Slot]) { (self.list, self.slots) = (list, slots) }
 }
 
-/// A peer's answer to a ``Seal``: from then on it takes part under this placement only.
+/// The response to a ``Seal``. From then on, the responding peer takes part only under the seal's placement.
 package struct SealAnswer: Hashable, Sendable {
-    /// Of the slots asked for, those on which it votes.
+    /// The requested slots on which the peer is voting.
     package var voting: SlotSet
-    /// The open lists that it knows of these slots.
+    /// The open lists that the peer knows for the requested slots.
     package var lists: [OpenList]
-    /// When it last forgot what it held.
+    /// The times at which the peer last discarded these slots.
     package var forgotten: [SlotsSince]
-    /// The clock of this placement that it will tell of (``VoterList/since``); 0: a former version of the library does not say.
+    /// The time that the peer will report for this placement (``VoterList/since``). Older versions of the library send zero.
     package var since: UInt64 = 0
-    /// Slots on which somebody has voted under a former placement, as far as it knows.
+    /// The slots that the peer knows to have had a vote under an earlier placement.
     package var founded = SlotSet()
-    /// Slots on which it votes because nobody ever had: such a vote keeps no other peer from the same.
+    /// The slots that the peer bootstrapped. Such a vote does not prevent other peers from bootstrapping them too.
     package var founding = SlotSet()
-    /// Slots of which it holds nothing.
+    /// The slots for which the peer has no data.
     package var empty = SlotSet()
 
     package init(voting: SlotSet = .init(), lists: [OpenList] = [], forgotten: [SlotsSince] = []) {
@@ -91,24 +91,24 @@ package struct SealAnswer: Hashable, Sendable {
     }
 }
 
-/// Times and bounds of ``VoterMachine``.
+/// The intervals and limits of a ``VoterMachine``.
 package struct VoterConfiguration: Hashable, Sendable {
-    /// Voting begins, with no entries, when so many members, all that there are, know of no vote on a slot.
+    /// The minimum cluster size for bootstrapping. A slot starts empty if none of the members knows of an earlier vote on it.
     package var minimumPeers: Int
-    /// After so long without a vote the slot begins anew, empty; nil: it stays silent.
+    /// The time after which an unavailable slot restarts empty. If it is `nil`, the slot stays unavailable.
     package var resetAfter: Duration?
-    /// A peer that did not answer is asked again after so long.
+    /// The delay before a failed request is retried.
     package var retryAfter: Duration = .milliseconds(100)
-    /// For so long after a change a peer does not vote before all voters have left their lists. Members come in quick succession, and lists in
-    /// which somebody voted cost their successors more.
+    /// How long a peer waits after a placement change for all voters to respond, before it settles for a quorum. Members often join in
+    /// quick succession, and a list that has had a vote is more expensive for its successors to close.
     package var gatherFor: Duration = .milliseconds(300)
-    /// While this peer waits to vote on a slot it asks the others so often; by and by only a sixteenth as often.
+    /// The interval between seals while this peer is waiting to vote. It gradually backs off to 16 times this value.
     package var askAgainEvery: Duration = .milliseconds(250)
-    /// Whoever lost a slot, or is the first to vote, asks its voters so often whether they vote.
+    /// The interval at which a peer that has lost a slot, or is the first to vote on it, polls the slot's voters.
     package var queryEvery: Duration = .milliseconds(500)
-    /// Open lists of one slot; a peer that brings more is asked again later.
+    /// The maximum number of open lists per slot. A peer that reports more is retried later.
     package var listsMax = 64
-    /// Indices of the slots that the machine looks after; all but in simulations of a few keys.
+    /// The slots that the machine manages. Only simulations with a few keys use fewer than all.
     package var slotRange = 0..<Slot.count
 
     package init(minimumPeers: Int) { self.minimumPeers = minimumPeers }

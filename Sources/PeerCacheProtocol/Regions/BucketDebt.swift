@@ -1,26 +1,25 @@
 package import PeerCacheCore
 
-/// Buckets in which another region holds what may be outdated: what was written there is not known by its keys any more, or never was. The region is
-/// told to drop what it has of them, and after a while once more, as its databases may have heard of the writes later than its caches. A pure value;
-/// times are milliseconds.
+/// Tracks the buckets that must be invalidated in another region, because the individual keys written to them are not known. Each bucket is
+/// invalidated again after a delay, because that region's databases may lag behind its caches. All times are milliseconds.
 package struct BucketDebt: Sendable {
     private var owed = BucketSet(), again = BucketSet(), later = BucketSet()
-    /// When the first of ``owed`` came, and when the others are to be told.
+    /// The time at which the first bucket was added to ``owed``, and the times at which `again` and `later` are due.
     private var owedSince: Int64 = 0, againAt = Int64.max, laterAt = Int64.max
-    /// What is on its way: for the first time, and once more.
+    /// The buckets in flight. `new` has those sent for the first time, and `old` has the repeats.
     private var telling: (new: BucketSet, since: Int64, old: BucketSet)?
-    /// The second telling waits for as long as the first one was late, at most so long.
+    /// The second invalidation is delayed by as long as the first one was, up to this limit.
     package static let lateMax: Int64 = 600_000
 
     package init() {}
 
-    /// When the oldest debt came that was never told; nil: there is none.
+    /// The time at which the oldest bucket that still needs its first invalidation was added, or `nil` if there is none.
     package var oldest: Int64? { telling.flatMap { $0.new.isEmpty ? nil : $0.since } ?? (owed.isEmpty ? nil : owedSince) }
 
-    /// Whatever is still to be told.
+    /// All buckets that still need a first or second invalidation.
     package var all: BucketSet { [again, later, telling?.new, telling?.old].compactMap(\.self).reduce(owed) { $0.union($1) } }
 
-    /// Whether the region has never been told of a bucket.
+    /// Whether the bucket still needs its first invalidation.
     package func owes(_ bucket: BucketIndex) -> Bool { owed.contains(bucket) || telling?.new.contains(bucket) == true }
 
     package mutating func owe(_ buckets: BucketSet, at now: Int64) {
@@ -29,7 +28,8 @@ package struct BucketDebt: Sendable {
         owed.formUnion(buckets)
     }
 
-    /// What is to be told now; nil: nothing, or something is on its way. ``told(at:lag:)`` or ``putBack(at:)`` must follow.
+    /// Returns the buckets to send now, or `nil` if none are due or a request is in flight. After sending them, the caller must call
+    /// ``told(at:lag:)`` or ``putBack(at:)``.
     package mutating func take(at now: Int64) -> BucketSet? {
         guard telling == nil, !owed.isEmpty || now >= againAt else { return nil }
         var both = owed, old = BucketSet()
@@ -43,22 +43,22 @@ package struct BucketDebt: Sendable {
         return both
     }
 
-    /// What was taken has been told.
-    /// - Parameter lag: how far behind the databases of the other region may be.
+    /// Records that the region has acknowledged the buckets in flight.
+    /// - Parameter lag: How far the other region's databases may lag behind.
     package mutating func told(at now: Int64, lag: Int64) {
         guard let told = telling else { return }
         telling = nil
         tellAgain(told.new, late: now - told.since, lag: lag, at: now)
     }
 
-    /// What was told just now has to be told once more.
+    /// Schedules the second invalidation of buckets that were just invalidated.
     /// - Parameters:
-    ///   - late: how long it had to wait.
-    ///   - lag: as in ``told(at:lag:)``.
+    ///   - late: How long the first invalidation was delayed.
+    ///   - lag: The same as in ``told(at:lag:)``.
     package mutating func tellAgain(_ buckets: BucketSet, late: Int64, lag: Int64, at now: Int64) {
         if buckets.isEmpty { return }
         let time = now + max(lag, min(late, Self.lateMax))
-        // What has a time keeps it: under steady writes it would never come.
+        // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
         if again.isEmpty || time == againAt {
             (again, againAt) = (again.union(buckets), time)
         } else {
@@ -66,7 +66,7 @@ package struct BucketDebt: Sendable {
         }
     }
 
-    /// Nobody knows whether what was taken has been heard.
+    /// Requeues the buckets in flight, because the region may not have received them.
     package mutating func putBack(at now: Int64) {
         guard let lost = telling else { return }
         telling = nil

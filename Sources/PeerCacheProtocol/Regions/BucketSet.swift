@@ -1,17 +1,17 @@
 package import PeerCacheCore
 
-/// A set of buckets: one bit each, 16 KiB.
+/// A set of buckets, stored as a 16 KiB bitmap. It describes the buckets to invalidate in another region.
 package struct BucketSet: Hashable, Sendable {
-    /// Size on the wire.
+    /// The encoded size, in bytes.
     package static let byteCount = BucketIndex.perSlot * SlotSet.byteCount
-    /// By the buckets' places in their slots.
+    /// One set of slots for each position that a bucket can have within its slot.
     private var slots = [SlotSet](repeating: SlotSet(), count: BucketIndex.perSlot)
 
     package init() {}
 
     package init(_ buckets: some Sequence<BucketIndex>) { for bucket in buckets { insert(bucket) } }
 
-    /// Nil unless there are exactly ``byteCount`` bytes.
+    /// Decodes a set. Returns `nil` unless there are exactly ``byteCount`` bytes.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count == Self.byteCount else { return nil }
         for place in slots.indices {
@@ -49,14 +49,14 @@ package struct BucketSet: Hashable, Sendable {
         return union
     }
 
-    /// Those in some slots.
+    /// Returns the buckets that belong to the given slots.
     package func intersection(_ others: SlotSet) -> BucketSet {
         var result = self
         for place in slots.indices { result.slots[place] = slots[place].intersection(others) }
         return result
     }
 
-    /// The buckets, by their places in their slots.
+    /// The buckets, ordered by their position within their slot.
     package var buckets: [BucketIndex] {
         slots.enumerated().flatMap { place, set in
             set.slots.compactMap { BucketIndex(index: $0.index * BucketIndex.perSlot + place) }

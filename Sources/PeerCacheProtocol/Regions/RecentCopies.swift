@@ -1,13 +1,13 @@
 package import PeerCacheCore
 
-/// Where this peer got copies of writes in the last 15 to 30 seconds, and which slots lost their owners meanwhile. An owner may die before it has told
-/// other regions what it wrote; whoever has copies does it then. A pure value; times are milliseconds.
+/// Tracks the buckets in which this replica received writes in the last 15 to 30 seconds, and the slots that changed owners. If an owner
+/// dies before it has sent its invalidations to other regions, its replicas use this to send them. All times are milliseconds.
 package struct RecentCopies: Sendable {
-    /// Longer than it takes to declare a silent peer dead.
+    /// The length of a generation. It exceeds the time needed to declare an unresponsive peer dead.
     package static let keepFor: Int64 = 15_000
     private struct Part {
         var buckets = BucketSet()
-        /// By their former owners.
+        /// The slots that changed owners, by former owner.
         var moved = SortedMap<PeerID, SlotSet>()
     }
     private var latest = Part(), before = Part()
@@ -21,12 +21,13 @@ package struct RecentCopies: Sendable {
 
     package mutating func moved(_ slot: Slot, from owner: PeerID) { latest.moved.insert(slot, for: owner) }
 
-    /// Whether the slot has had another owner, which may have written to it just before.
+    /// Whether the slot recently had another owner, which may have written to it just before the move.
     package func hasMoved(_ slot: Slot) -> Bool {
         [latest.moved, before.moved].contains { $0.values.contains { $0.contains(slot) } }
     }
 
-    /// What peers that are gone may have written as owners, also of slots that they lost before anybody knew that they were. Told once.
+    /// Returns the buckets that departed owners may have written, including those in slots that moved before the departure was noticed.
+    /// Each owner's buckets are returned only once.
     package mutating func left(where isGone: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
         for part in [latest.moved, before.moved] {
@@ -38,8 +39,8 @@ package struct RecentCopies: Sendable {
         return buckets.intersection(slots)
     }
 
-    /// Forgets what is older.
-    /// - Parameter isHeld: nothing is forgotten: some region cannot be reached, so that owners have more to tell than what they wrote lately.
+    /// Drops the older generation when it has expired.
+    /// - Parameter isHeld: Keeps all records. Pass `true` while a region is unreachable, because owners then have older unsent writes too.
     package mutating func tick(at now: Int64, isHeld: Bool) {
         if isHeld { turnedAt = now }
         guard now - turnedAt >= Self.keepFor else { return }

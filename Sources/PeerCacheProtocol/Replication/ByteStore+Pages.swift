@@ -1,19 +1,19 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// What the store does not know when it takes in a page of another holder.
+/// The information about caches and the placement that the store needs in order to apply a transfer batch from another peer.
 package struct PageContext {
-    /// The cache of this name here; entries of others are left out.
+    /// Returns the local cache with this name. Entries of unknown caches are skipped.
     package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
-    /// Whether this peer holds the slot for the cache.
+    /// Whether this peer is a replica of the slot for the cache.
     package var holds: (CacheIndex, Slot) -> Bool
-    /// Whether the other speaks for the cache: what it dropped counts, and what it does not hold.
+    /// Whether the source is authoritative for the cache, so that its watermarks and missing entries are meaningful.
     package var isConcerned: (CacheIndex, Slot) -> Bool
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
-    /// Whether a stamp may be believed.
+    /// Returns `false` for a stamp that is too far in the future.
     package var accepts: (Stamp) -> Bool
     package var now: Tick
-    /// For voters: entries of caches that are not known here raise the floor of their bucket, as if they had come and been dropped.
+    /// Whether entries of unknown caches raise their bucket's watermark, as if they had been stored and evicted. Voters set this.
     package var dropsUnknown: Bool
 
     package init(
@@ -31,19 +31,19 @@ package struct PageContext {
         accepts(bucket.floor) && bucket.gathered.allSatisfy { accepts($0.floor) }
     }
 
-    /// Of caches that the other is gathering for the same reason. Voters take the slot's, which is only too high.
+    /// Returns the separate watermarks of caches that the source is still fetching. Voters use the shared one, which can only be too high.
     func floors(_ bucket: PageReader.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !dropsUnknown else { return [:] }
         return bucket.gathered.reduce(into: [:]) { floors, found in if let cache = caches[found.cache] { floors[cache] = found.floor } }
     }
 
-    /// The highest stamp of an entry of the bucket whose cache is not known here.
+    /// Returns the highest stamp among the bucket's entries of unknown caches.
     fileprivate func unknown(_ bucket: PageReader.Bucket, _ caches: [CacheIndex?]) -> Stamp {
         guard dropsUnknown else { return .zero }
         return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
     }
 
-    /// Returns the entries of a bucket that concern this peer. They are sorted by stamp, because an entry that expires or is evicted on
+    /// Returns the bucket's entries that this peer should store. They are sorted by stamp, because an entry that expires or is evicted on
     /// arrival raises the watermark, which would reject the older ones.
     func entries(
         _ bucket: PageReader.Bucket, _ caches: [CacheIndex?], _ slot: Slot, refused: inout Int
@@ -60,13 +60,13 @@ package struct PageContext {
     }
 }
 
-/// What a page came to.
+/// The result of applying a transfer batch, including the work that is left for the driver.
 package struct PageResult {
     package struct Deferred {
         package var key: HeldKey
         package var stamp: Stamp
         package var version: UInt64
-        /// From the stamp on; nil: for ever. The answer for the value alone does not say how long ago it expired.
+        /// The time to live from the stamp, or `nil` for none. The separate response for the value does not say how long ago it expired.
         package var ttlMilliseconds: UInt64?
     }
 
@@ -78,24 +78,25 @@ package struct PageResult {
         var tombstones: [LocalEntry] = []
     }
 
-    /// Slots of the request that are finished, and where the next one goes on.
+    /// The number of requested slots that are finished, and the bucket at which the next slot continues.
     package var slots = 0
     package var next = 0
     package var bytes = 0
-    /// Too long for a page, newer than what is held: to be asked for one by one.
+    /// The newer values that were too large for the batch, and must be fetched individually.
     package var deferred: [Deferred] = []
-    /// To be raised when those have come, with ``ByteStore/raiseFloor(_:)``.
+    /// The watermarks to raise with ``ByteStore/raiseFloor(_:)`` once the deferred values have arrived.
     package var floors: [Floor] = []
-    /// Refused: stamps from the future, keys of other slots.
+    /// The number of items that were rejected because of a future stamp or a wrong slot.
     package var refused = 0
 }
 
 extension ByteStore {
-    /// The page that answers a pull: whole buckets, each as of one moment, up to the first slot that is absent. Nil: that is the first one.
+    /// Builds the batch for a pull request, reading each bucket atomically. It stops at the first absent slot, and is `nil` if that comes
+    /// first.
     /// - Parameters:
-    ///   - withExpired: whether the asker holds values after their time to live, too.
-    ///   - since: clock: older entries are left out, as the asker has them.
-    ///   - name: of a cache, as it goes on the wire.
+    ///   - withExpired: Whether to include expired values, because the requester keeps them too.
+    ///   - since: The clock reading below which entries are omitted, because the requester already has them.
+    ///   - name: Returns a cache's name on the wire.
     package func page(
         _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
@@ -133,7 +134,7 @@ extension ByteStore {
         return (request.slots.count, 0)
     }
 
-    /// Takes in an entry of another holder, with its stamp: an older one, or one below the floor, changes nothing.
+    /// Stores another peer's entry with its original stamp, unless it is older than the local entry or the watermark.
     package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
         guard let life = UInt64(exactly: entry.ttlMilliseconds ?? 0), life < 1 << 62 else { return .forgotten }
         switch entry.kind {
@@ -153,17 +154,17 @@ extension ByteStore {
         }
     }
 
-    /// Takes in a page that was asked for. Entries are kept or refused by their stamps. Then the floor of each bucket is raised to the other
-    /// holder's: what that one dropped is refused here, too, if it comes late.
+    /// Merges a requested batch by comparing stamps. Each bucket's watermark is then raised to the source's, so that entries which the
+    /// source has dropped are also rejected here if they arrive late.
     /// - Parameters:
-    ///   - asked: buckets of other slots are refused.
-    ///   - isDoubtful: what is held here, not there, and below the other's floor is dropped: the other has dropped that or something newer.
+    ///   - asked: The request. Buckets of other slots are rejected.
+    ///   - isDoubtful: Whether to drop local entries that the source lacks and that are below its watermark, because they may be stale.
     package func takeIn(
         _ page: UnsafeRawBufferPointer, asked: PullRequest, isDoubtful: Bool, _ context: PageContext
     ) throws(WireError) -> PageResult {
         var result = PageResult()
         result.bytes = page.count
-        let slots = Set(asked.slots.map(\.index))  // asked for membership, never iterated
+        let slots = Set(asked.slots.map(\.index))  // Used only for lookups.
         var caches: [CacheIndex?]?
         let (count, next) = try PageReader.page(page) { bucket, names in
             let known = caches ?? names.map(context.cache)
@@ -203,8 +204,8 @@ extension ByteStore {
         }
     }
 
-    /// Which of another holder's buckets differ from those here; what is not compared here does not.
-    /// - Parameter isCompared: whether the entries of a cache count in a slot.
+    /// Returns the buckets whose summaries differ from the local ones. Buckets that cannot be compared count as equal.
+    /// - Parameter isCompared: Whether to include a cache's entries in a slot.
     package func differences(
         from others: [BucketSummary], now: Tick, isComplete: (Slot) -> Bool, isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
     ) -> [BucketIndex] {
@@ -218,16 +219,16 @@ extension ByteStore {
         }
     }
 
-    /// Repairs a bucket with what another holder has of it: takes what is newer there.
-    /// - Parameter ship: gets what is newer here, or missing there although the other has not dropped it: the tags, and the value behind them
-    ///   (``EntryInfo/split(_:)``). Must not call the store.
+    /// Repairs a bucket by taking the newer entries from another replica's batch.
+    /// - Parameter ship: Receives each entry that is newer here, or that the other replica lacks and has not dropped. Its content is the
+    ///   tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
     package func repair(
         _ bucket: BucketIndex, with page: UnsafeRawBufferPointer, _ context: PageContext,
         ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> PageResult {
         var result = PageResult()
         result.bytes = page.count
-        var theirs: [HeldKey: (stamp: Stamp, version: UInt64)] = [:]  // looked up, never iterated
+        var theirs: [HeldKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
         var floor = Stamp.zero
         _ = try PageReader.page(page) { found, names in
             guard found.index == bucket, let slot = Slot(index: bucket.slot) else { return result.refused += 1 }

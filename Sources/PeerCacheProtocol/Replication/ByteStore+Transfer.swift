@@ -1,18 +1,17 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Applies the pages of a transfer to the primary-backup caches.
+/// Applies transfer batches to the primary-backup caches.
 extension ByteStore {
-    /// How long a removal is remembered.
+    /// How long a tombstone is kept.
     package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
 
-    /// Applies a page that answers a ``ReplicaMachine/Question/pull(_:since:placement:)``.
-    ///
+    /// Applies the batch that was returned for a ``ReplicaMachine/Question/pull(_:since:placement:)``.
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
-    ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key, the
-    ///     diverged group's value is dropped, because it may have been derived from a false miss. In a reloadable cache it also
-    ///     invalidates an older established value, because it may have been loaded after an invalidation.
+    ///   - isReloadable: Returns whether a cache's values come from a data source. If two groups of peers wrote the same key, the diverged
+    ///     group's value is dropped, because it may have been derived from a false miss. In a reloadable cache it also invalidates an older
+    ///     established value, because it may have been loaded after an invalidation.
     package func apply(
         page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode], isReloadable: (CacheIndex) -> Bool,
         _ context: PageContext
@@ -50,7 +49,7 @@ extension ByteStore {
             if result.deferred.count > deferredBefore { result.floors.append(last) } else { raiseFloor(last) }
         }
 
-        // A page leaves out the buckets that are empty at the source.
+        // A batch omits the buckets that are empty at the source.
         for (position, slot) in asked.slots.enumerated() where position <= result.slots {
             guard let mode = modes[slot], mode.isReplacement, !isBlank(slot) else { continue }
             let covered = BucketIndex.all(of: slot).prefix(position == result.slots ? result.next : BucketIndex.perSlot)
@@ -61,8 +60,8 @@ extension ByteStore {
         return result
     }
 
-    /// Whether a value of a ``ReplicaMachine/takeoverSource(of:)`` is not outdated by anything in this store. This peer may know of a
-    /// removal that the source has missed. The watermarks count too, so the result can be false for a value that the transfer keeps.
+    /// Whether a value from a ``ReplicaMachine/takeoverSource(of:)`` is still valid according to this store, which may have a removal that
+    /// the source missed. Watermarks count too, so the result can be `false` for a value that the transfer keeps.
     package func wouldKeep(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64, tags: ValueTags) -> Bool {
         guard !tagLog.isRemoved(tags, in: id.cache, clock: stamp.clock) else { return false }
         return held(id, key)?.stamp == stamp || wants(id, key, stamp: stamp, version: version)
@@ -98,8 +97,8 @@ extension ByteStore {
 
     // MARK: Invalidations in versioned caches
 
-    // Such an invalidation has no version, so it stores no tombstone and only raises the watermark. When groups merge, an entry of a
-    // versioned cache therefore goes if the diverged group lacks it and has a later watermark. The data source still has the value.
+    // These invalidations have no source version, so they store no tombstone and only raise the watermark. When groups merge, an entry is
+    // therefore dropped if the diverged group lacks it and has a later watermark. The data source still has the value.
 
     /// Drops the local entries that the diverged source may have invalidated.
     private func dropInvalidated(
@@ -131,8 +130,8 @@ extension ByteStore {
     }
 
     /// Discards the local values of a bucket that a replacement does not keep.
-    ///
-    /// - Returns: The tombstones to discard once the source's watermark applies. They would admit the writes between the two stamps.
+    /// - Returns: The tombstones to discard once the source's watermark applies. If they stayed, writes between their stamps and the
+    ///   watermark would be accepted.
     @discardableResult
     private func discardReplacedEntries(
         of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ mode: PageMode,
@@ -146,7 +145,7 @@ extension ByteStore {
         var tombstones: [LocalEntry] = []
         for entry in local where context.isConcerned(entry.id.cache, slot) && theirs[entry.key] != entry.stamp {
             let cache = entry.id.cache, isListed = theirs[entry.key] != nil
-            // If the source lacks the key, its watermark tells whether it may have dropped a newer version.
+            // If the source lacks the key, its watermark shows whether it may have dropped a newer version.
             let isPossiblyCurrent = isListed || entry.stamp > floor(cache)
             // Other tombstones stay, so that another group's removals carry over. A watermark cannot replace a source version.
             if entry.isRemoval {
@@ -177,7 +176,7 @@ extension ByteStore {
     private func discard(_ entry: LocalEntry) { entry.key.bytes.withUnsafeBytes { discard(entry.id, $0, stamp: entry.stamp) } }
 }
 
-/// An entry of this peer's store, as it was when a page arrived.
+/// A snapshot of a local entry, taken when a transfer batch arrives.
 struct LocalEntry {
     let id: KeyID
     let key: HeldKey

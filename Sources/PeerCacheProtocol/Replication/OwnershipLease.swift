@@ -30,7 +30,7 @@ package struct OwnershipLease: Sendable {
         var lostAt: Int64?
     }
 
-    /// The members with the lowest ids vote, which bounds the number of renewals in a large cluster.
+    /// Only this many members vote, those with the lowest IDs. This bounds the number of renewals in a large cluster.
     package static let maxVoters = 15
     private static let never = Int64.min / 2
 
@@ -38,15 +38,15 @@ package struct OwnershipLease: Sendable {
     private let duration: Int64
     private let writeDuration: Int64
     private let isolationTimeout: Int64
-    /// The members whose majority counts. A member that becomes unresponsive is only removed while the lease is held. Otherwise each side
-    /// of a partition would shrink to a majority of its own.
+    /// The members from which a majority is needed. An unresponsive member is removed only while the lease is held. Otherwise each side of
+    /// a partition would shrink until it had its own majority.
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
     private var isIsolated = false
     private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
-    /// Increases with every change of ``status``, and after a long pause.
+    /// A counter that increases with every change of ``status``, and after a long pause.
     package private(set) var generation: UInt64 = 0
     /// The time at which the lease lapses unless it is renewed.
     private var expiry = never
@@ -73,11 +73,11 @@ package struct OwnershipLease: Sendable {
     /// unavailable, even if the lease has been renewed.
     package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
 
-    /// The time until which this peer may accept writes. In a cluster of two that is the whole lease. There each peer confirms the other's
-    /// crash by itself and continues alone, so a shorter time would protect nothing.
+    /// The time until which this peer may accept writes. A cluster of two uses the whole lease, because each peer confirms the other's
+    /// crash by itself and continues alone, so a shorter time would not help.
     package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
 
-    /// The driver passes these inputs to the machine, and then calls ``acknowledge(_:)``.
+    /// The unhandled change, if there is one. The driver passes its inputs to the machine, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {
         guard generation != handledGeneration else { return nil }
         return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.authority(status)], generation: generation)
@@ -88,7 +88,7 @@ package struct OwnershipLease: Sendable {
     /// The members to send renewals to.
     package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
 
-    /// The peer has finished searching for its cluster.
+    /// Call this when the peer has finished searching for its cluster.
     package mutating func join(now: Int64) {
         hasJoined = true
         followView(now: now)
@@ -102,7 +102,7 @@ package struct OwnershipLease: Sendable {
         tick(now: now)
     }
 
-    /// A voter has acknowledged the renewal that was sent at `sentAt`.
+    /// Records that a voter has acknowledged the renewal that was sent at `sentAt`.
     package mutating func renew(by voter: PeerID, sentAt: Int64, now: Int64) {
         // A lapse must be noticed even if this renewal ends it.
         tick(now: now)
@@ -112,7 +112,7 @@ package struct OwnershipLease: Sendable {
         tick(now: now)
     }
 
-    /// The machine was suspended. The monotonic clock was stopped meanwhile, so the earlier renewals prove nothing.
+    /// Call this after the host was suspended. The monotonic clock stopped during the suspension, so earlier renewals may have expired.
     package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
         let me = me, suspension = min(max(0, suspension), .max / 8)
         members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
@@ -137,13 +137,13 @@ package struct OwnershipLease: Sendable {
         expiry = majorityRenewedAt + duration
     }
 
-    /// In a cluster of two, the peer with the lower id is a majority by itself. Its own vote has to expire then, because the other peer
-    /// stops waiting for it after `isolationTimeout`.
+    /// In a cluster of two, the peer with the lower ID is a majority by itself. Its own vote must therefore expire too, because the other
+    /// peer stops waiting for it after `isolationTimeout`.
     private mutating func renewOwnVote(now: Int64) {
         if let own = members[me], now >= own.renewedAt + duration {
             generation += 1
             resumedGeneration = generation
-            // The machine would take the old status for a new isolation.
+            // Otherwise the machine would mistake the old status for a new isolation.
             if status == .heldInIsolation { status = .held }
         }
         members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
@@ -152,7 +152,7 @@ package struct OwnershipLease: Sendable {
     private mutating func followView(now: Int64) {
         guard let view else { return }
         let isHeld = status != .lapsed, me = me
-        // A new voter has had no time to answer yet, so it starts with the current lease. A starting peer has nothing to lose.
+        // A new voter has had no time to respond, so it inherits the current lease. A starting peer has no data to protect.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
             let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent
@@ -167,7 +167,7 @@ package struct OwnershipLease: Sendable {
         for member in view.placed where !members.contains(member.id) { members[member.id] = Voter(renewedAt: inherited) }
     }
 
-    /// The latest time at which a majority of the voters had acknowledged a renewal. The voter with the lowest id breaks a tie.
+    /// The latest time at which a majority of the voters had acknowledged a renewal. The voter with the lowest ID breaks a tie.
     private var majorityRenewedAt: Int64 {
         let votes = members.values.prefix(Self.maxVoters).enumerated().map { (time: $1.renewedAt, weight: $0 == 0 ? 3 : 2) }
         var weight = 0

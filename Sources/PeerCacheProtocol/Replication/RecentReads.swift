@@ -4,10 +4,10 @@ internal import Synchronization
 
 /// Collects the keys that an owner has served, so that their replicas count the reads too (`Protocol.md, "Isolation of caches"`).
 ///
-/// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. The table is
-/// direct-mapped and a key overwrites whatever is in its cell, which bounds the memory and the traffic. The hash function changes with
-/// every drain, so a key that is in constant use does not keep losing its cell to the same other key.
-package final class RecentReads: @unchecked Sendable {  // unchecked: the pointer never changes, and the cells are atomic
+/// Replicas do not serve reads, so they would otherwise evict a frequently read entry as unused. The table is direct-mapped and colliding
+/// keys overwrite each other, which bounds the memory and the traffic. The hash function changes with every drain, so a key that is in
+/// constant use does not keep losing its cell to the same other key.
+package final class RecentReads: @unchecked Sendable {  // Safe because the pointer never changes and the cells are atomic.
     /// The recent reads of one cache, to be sent to one replica.
     package struct Notice: Hashable, Sendable {
         package var replica: PeerID
@@ -21,7 +21,7 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
     private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
     /// The odd factor of the multiply-shift hash that selects a key's cell.
     private let multiplier = Atomic(RecentReads.goldenRatio)
-    /// Each cell is zero, or has the upper half of a key's hash and one more than the cache's index.
+    /// Each cell is either zero, or holds the upper half of a key's hash and the cache's index plus one.
     private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
     private let isEmpty = Atomic(true)
 
@@ -32,7 +32,7 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
         cells.deallocate()
     }
 
-    /// Takes no lock, and writes nothing if the key has been recorded already.
+    /// Records a read. This takes no lock, and writes nothing if the key is already in the table.
     package func record(_ id: KeyID) {
         let word = id.hash & ~0xFFFF_FFFF | (UInt64(id.cache.value) + 1)
         let index = Int(truncatingIfNeeded: (word &* multiplier.load(ordering: .relaxed)) &>> (64 - Self.indexBits))
@@ -64,7 +64,7 @@ package final class RecentReads: @unchecked Sendable {  // unchecked: the pointe
 }
 
 extension ByteStore {
-    /// Counts a use of the entries that a ``RecentReads/Notice`` names.
+    /// Counts a read of each entry in a ``RecentReads/Notice``.
     package func noteReads(_ hashes: UnsafeRawBufferPointer, in cache: CacheIndex) {
         for position in 0..<min(hashes.count / 4, RecentReads.cellCount) {
             noteRead(hash: UInt32(littleEndian: hashes.loadUnaligned(fromByteOffset: position * 4, as: UInt32.self)), in: cache)

@@ -1,9 +1,9 @@
 package import PeerCacheCore
 
-/// The answer to a `claim` request on the wire.
+/// The response to a `claim` request on the wire.
 ///
-/// Peers of commit a5176cb do not know ``report``, and describe their copies with the other properties. Once those peers no longer need
-/// to join, this file can be deleted and the report can take the place of this type.
+/// Peers of commit a5176cb do not know ``report``, and describe their copies with the other properties. Once those peers no longer need to
+/// join, this file can be deleted and the report can replace this type.
 package struct ClaimAnswer: Hashable, Sendable {
     package var report: SlotReport?
     /// The slots of which the peer has every entry. If a slot is also in ``partial``, the copy lacks the caches with few `copies`.
@@ -18,7 +18,7 @@ package struct ClaimAnswer: Hashable, Sendable {
     }
 }
 
-/// Translates between reports and the answers of a5176cb, so that both versions can share a cluster during a rolling deploy.
+/// Translates between reports and the responses of a5176cb, so that both versions can share a cluster during a rolling deploy.
 extension ReplicaMachine {
     func legacyReport(from answer: ClaimAnswer, of slots: SlotSet, by peer: PeerID) -> SlotReport {
         // The peer has no origin, but its group is at least as old as the peer itself.
@@ -44,10 +44,8 @@ extension ReplicaMachine {
         return answer
     }
 
-    /// Whether a member may fetch a page of the slot.
-    ///
-    /// A replica of a5176cb may copy from the previous owner, which releases some caches as soon as the new owner serves. The page would
-    /// then look complete, so it is refused.
+    /// Whether a member may fetch a transfer batch of the slot. A replica running a5176cb may copy from the previous owner, which releases
+    /// some caches as soon as the new owner serves. That request is rejected, because the batch would wrongly look complete.
     func canSendPage(of slot: Slot, to asker: PeerID) -> Bool {
         guard states[slot].copy != nil else { return false }
         return placement.owner(of: slot) == asker || !lacksCaches(of: slot, neededBy: placement.index(of: asker))

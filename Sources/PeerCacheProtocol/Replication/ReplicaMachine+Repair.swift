@@ -1,19 +1,19 @@
 internal import PeerCacheCore
 internal import PeerCacheStore
 
-/// Anti-entropy: the owner compares digests of its slots with the other holders, and each voter with those behind it in the list. A bucket that
-/// differs is compared again two seconds later, as the first difference may be a write on its way, and repaired if it still differs.
+/// Anti-entropy. An owner compares digests of its slots with its replicas, and each voter compares with the voters ranked after it. A
+/// difference may be a write in flight, so the bucket is rechecked after two seconds and repaired only if it still differs.
 extension ReplicaMachine {
-    /// A bucket that differed once.
+    /// A bucket whose digest differed from another peer's.
     struct Suspect: Sendable {
         var peer: PeerID
         var bucket: BucketIndex
         var dueAt: Instant
-        /// It differed twice.
+        /// Whether the recheck confirmed the difference.
         var isCertain = false
     }
 
-    /// Compares the slot with a holder's soon.
+    /// Schedules an early comparison of the slot with a replica.
     mutating func check(_ slot: Slot, at peer: PeerID) {
         guard peer != me, present.contains(peer) else { return }
         unchecked.insert(slot, for: peer)
@@ -42,10 +42,10 @@ extension ReplicaMachine {
         }
     }
 
-    /// Slots of each peer that are compared at once.
+    /// The maximum number of scheduled slots that are compared with each peer in one round.
     private static let comparesMax = 1_024
 
-    /// Takes out what is to be compared now, but for slots that are not held by both any more.
+    /// Dequeues the scheduled comparisons for this round, skipping slots that the two peers no longer share.
     private mutating func takeUnchecked() -> SortedMap<PeerID, SlotSet> {
         var wanted = SortedMap<PeerID, SlotSet>()
         for peer in unchecked.keys {
@@ -64,7 +64,7 @@ extension ReplicaMachine {
             || (list.contains(me) && list.contains(peer))
     }
 
-    /// Whom this peer compares a slot with when its turn comes. The shell leaves out strict caches on whose slot it does not vote yet.
+    /// Returns the peers to compare a slot with. The driver skips strict caches if this peer is not voting on the slot yet.
     private func partners(of slot: Slot) -> [PeerID] {
         let list = placement.peers(of: slot, copies: voters)
         let behind = list.firstIndex(of: me).map { Array(list[($0 + 1)...]) } ?? []
@@ -72,7 +72,7 @@ extension ReplicaMachine {
         return behind + placement.peers(of: slot, copies: maxCopies).filter { $0 != me }
     }
 
-    /// The next slots, so many that all had their turn within a cycle.
+    /// Returns the slots for this round of the periodic comparison, which covers every slot once per cycle.
     private mutating func nextSlots() -> [Slot] {
         let rounds = max(1, configuration.repairCycle.nanosecondsSaturating / max(1, configuration.repairEvery.nanosecondsSaturating))
         let steps = min(Slot.count, (Slot.count + Int(clamping: rounds) - 1) / Int(clamping: rounds))
@@ -82,10 +82,10 @@ extension ReplicaMachine {
 
     mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ answer: Answer) {
         guard case .differ(let found) = answer else {
-            // No answer: once more later.
+            // The call failed, so retry it later.
             return check(buckets, at: peer)
         }
-        let asked = Set(buckets)  // asked for membership, never iterated
+        let asked = Set(buckets)  // Used only for lookups.
         for bucket in found where asked.contains(bucket) {
             guard suspects.count < configuration.suspectsMax else {
                 check([bucket], at: peer)
@@ -121,7 +121,7 @@ extension ReplicaMachine {
 }
 
 extension SortedMap<PeerID, SlotSet> {
-    /// In place: a set of slots is 2 KiB, and there are many slots.
+    /// Inserts a slot in place, because copying a 2 KiB set for each of many slots would be slow.
     mutating func insert(_ slot: Slot, for peer: PeerID) {
         if change(peer, { $0.insert(slot) }) == nil { self[peer] = SlotSet([slot]) }
     }

@@ -23,13 +23,12 @@ extension ReplicaMachine {
 
     /// Keeps the entries that this peer no longer replicates until the replicas that take its place have copied the slot. Otherwise the
     /// owner would have the only copy for a while, and one crash would lose the slot. The replicas are polled from the highest rank down.
-    ///
     /// - Returns: Whether there is anything to wait for.
     private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
         let rank = states[slot].rank, surplus = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = surplus.first, let most = surplus.last else { return false }
-        // The copy gets no more writes. After a crash the replicas supply those, but not for a cache that has no replicas.
+        // This copy receives no more writes. After a crash the replicas would supply them, but a cache with one copy has no replicas.
         if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
         (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
         (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
@@ -66,7 +65,7 @@ extension ReplicaMachine {
         _ id: CallID, by member: PeerID, _ report: SlotReport?, about slots: SlotSet, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
     ) {
         guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
-        // A slow member is polled less often, so that the reports do not take the time that its transfers need.
+        // A slow member is polled less often, so that building reports does not delay its transfers.
         let dueAt = now + (report == nil ? configuration.disagreementRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
         polls.change(member) { ($0.call, $0.dueAt) = (nil, dueAt) }
         guard let report else { return }
@@ -79,7 +78,7 @@ extension ReplicaMachine {
         }
     }
 
-    /// The owner serves the slot, so this peer can discard what it no longer replicates, and copy what it lacks.
+    /// Once the owner serves the slot, discards the entries that this peer no longer replicates and copies those that it lacks.
     private mutating func follow(
         _ theirs: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
     ) {

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// Takes slots over: fence the other members, catch up from the best copy, and only then serve (`Protocol.md, "Takeover"`).
+/// Takes over slots by fencing the other members and catching up from the best copy before serving (`Protocol.md, "Takeover"`).
 extension ReplicaMachine {
     /// One round of report requests. It has no timeout, because an unresponsive member may still be acting as the owner. The round ends
     /// when every member has answered, or starts over when the failure detector changes the placement.
@@ -23,13 +23,13 @@ extension ReplicaMachine {
 
     mutating func authorityChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         authority = status
-        // The peers that this one has lost may still be running. If they come back, their group must count as the established one.
+        // The unreachable peers may still be running. If they return, their group must count as the established one.
         if status == .heldInIsolation { origin = now.hlc }
         // Other members may have taken over while the lease had lapsed.
         retakeOwnedSlots(&effects)
     }
 
-    /// Marks all copies until they have been compared with those of the other members.
+    /// Marks all copies as dormant until they have been compared with those of the other members.
     mutating func markDormant(_ effects: inout [Effect]) {
         for slot in Slot.all { states[slot].copy?.isDormant = true }
         awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)

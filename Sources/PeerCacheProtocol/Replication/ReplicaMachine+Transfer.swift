@@ -1,13 +1,13 @@
 package import PeerCacheCore
 
-/// Carries out transfer plans, one page at a time.
+/// Carries out transfer plans, one batch at a time.
 extension ReplicaMachine {
-    /// The slots that wait for a page from one member.
+    /// The slots that are waiting to be fetched from one member.
     ///
-    /// Each source has two calls in flight at most. The background call is limited by the transfer rate. The urgent call fetches the
-    /// slots that requests are waiting for, so that such a request takes about one more round trip.
+    /// Each source has at most two calls in flight. The background call is limited by the transfer rate. The urgent call fetches the slots
+    /// that requests are waiting for, so that such a request takes only about one extra round trip.
     struct Source: Sendable {
-        /// Slots that this peer is taking over. They come first, because nobody serves them meanwhile.
+        /// The slots that this peer is taking over. They are fetched first, because no peer serves them meanwhile.
         var owned = SlotSet()
         var replicated = SlotSet()
         var backgroundCall: CallID?
@@ -30,9 +30,8 @@ extension ReplicaMachine {
         }
     }
 
-    /// Returns how to apply each slot of the page that answers a call. Slots whose transfer has been cancelled are left out.
-    ///
-    /// The driver must apply the page before it passes the machine any other input.
+    /// Returns how to apply each slot of a call's batch, omitting slots whose transfer has been cancelled. The driver must apply the batch
+    /// before it passes any other input to the machine.
     package func pageModes(of id: CallID) -> [Slot: PageMode] {
         guard case .pull(_, let request, _) = calls[id] else { return [:] }
         var modes: [Slot: PageMode] = [:]

@@ -1,3 +1,10 @@
+// PeerCacheProtocol contains the messages that peers exchange and the logic of the protocols between them. The state machines perform no
+// I/O and read no clock. A driver (the engine or the simulator) supplies their inputs and carries out their effects.
+//
+// `Wire` encodes and decodes messages, and `Ring` assigns slots to peers. `Owner` and `Replication` implement primary-backup caches, and
+// `Quorum` implements strict caches. `Loading` coalesces loads, and `Coherence` tracks invalidations and unreplicated writes. `Everywhere`
+// propagates values to all instances, and `Regions` tracks the invalidations that are due in other regions.
+
 package import PeerCacheCore
 
 /// Keeps this peer's copies of the primary-backup caches in step with the placement (`Protocol.md, "Replication"`).
@@ -31,7 +38,7 @@ package struct ReplicaMachine: Sendable {
 
     // Replicas.
     var polls = SortedMap<PeerID, OwnerPoll>()
-    /// Replicas that have to be told that they missed writes to these slots.
+    /// The replicas that must be notified that they missed writes to these slots.
     var missed = SortedMap<PeerID, SlotSet>()
     var nextMissedNotice: Instant?
 
@@ -62,7 +69,7 @@ package struct ReplicaMachine: Sendable {
         allowance = configuration.transferBytesPerSecond
     }
 
-    /// Resets the machine for a new peer id. Answers to earlier calls are ignored.
+    /// Resets the machine for a new peer ID. Responses to earlier calls are ignored.
     package mutating func startOver(as me: PeerID) {
         let last = lastCall
         self = ReplicaMachine(configuration, me: me)
@@ -70,7 +77,6 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// Handles one input and appends its effects.
-    ///
     /// - Parameter isEmpty: Returns whether the store has no entries and no eviction watermarks for a slot.
     package mutating func handle(_ input: Input, now time: Instant, isEmpty: (Slot) -> Bool, into effects: inout [Effect]) {
         now = max(now, time)
@@ -101,11 +107,11 @@ package struct ReplicaMachine: Sendable {
         to slots: SlotSet, of asker: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ClaimAnswer {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
-        // A new member discards its copies when it hears that their owner is serving, so it has to report them first.
+        // A new member discards its copies when it learns that their owner is serving, so it has to report them first.
         let hasReported = !newMembers.contains(asker)
         let report = SlotReport(origin: authority == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
-            // Replicas poll during a takeover and ignore the copy until it is served, so the store is not asked then.
+            // Replicas poll during a takeover and ignore the copy until it is served, so skip the store lookup in that phase.
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
             copy.isServing = states[slot].phase == .owner && hasReported
             copy.hasLaggingReplica = lagging.contains(slot)
@@ -125,7 +131,7 @@ package struct ReplicaMachine: Sendable {
 
     var maxCopies: Int { copies.last ?? 0 }
 
-    /// Moves a slot to another phase, which cancels whatever was in progress for it.
+    /// Moves a slot to another phase, and cancels any transfer or poll that is in progress for it.
     mutating func enter(_ phase: SlotState.Phase, _ slot: Slot, _ effects: inout [Effect]) {
         if let plan = states[slot].plan {
             if let source = plan.steps.first?.source { sources.change(source) { $0.remove(slot) } }
@@ -141,7 +147,6 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// Whether a slot can be compared with another member's copy. Repairing from a copy that is not in sync would spread stale entries.
-    ///
     /// - Parameter isVoting: Whether this peer votes on the slot for a strict cache.
     package func isComparable(_ slot: Slot, isVoting: Bool) -> Bool {
         let phase = states[slot].phase
@@ -166,7 +171,7 @@ package struct ReplicaMachine: Sendable {
         states[index].phase == .awaitingOwner && (states[index].rank >= maxCopies || states[index].rank > states[index].copy?.rank ?? .max)
     }
 
-    /// The number of slots in which a replica missed a write and has not been told yet.
+    /// The number of slots in which a replica missed a write and has not been notified yet.
     package var dirtyCount: Int { unacknowledgedMisses.values.reduce(0) { $0 + $1.count } }
 
     /// Whether the machine needs a tick every few milliseconds.

@@ -7,7 +7,7 @@ package struct ReplicaConfiguration: Hashable, Sendable {
     package var disagreementRetry: Duration = .milliseconds(10)
     /// The delay before a failed transfer is retried, and the interval between notices of missed writes.
     package var retryAfter: Duration = .milliseconds(250)
-    /// The interval at which an owner is asked whether it serves its slots yet.
+    /// The interval at which a replica polls an owner to find out whether it serves its slots yet.
     package var ownerPollInterval: Duration = .milliseconds(100)
     /// How long copies stay usable while no member owns any slot.
     package var ownerlessLimit: Duration = .seconds(10)
@@ -29,8 +29,8 @@ extension ReplicaMachine {
     package typealias CallID = UInt64
 
     package enum Input: Sendable {
-        /// The placement or the set of caches has changed. `present` lists the other live members in the order of their ids, `copies` has
-        /// the `copies` options of the primary-backup caches, and `voters` is the largest number of voters of a strict cache.
+        /// The placement or the set of caches has changed. `present` lists the other live members in ID order, `copies` has the `copies`
+        /// options of the primary-backup caches, and `voters` is the largest number of voters of a strict cache.
         case placement(Placement, present: [PeerID], copies: [Int], voters: Int = 0)
         /// The status of this peer's ``OwnershipLease`` has changed.
         case authority(OwnershipLease.Status)
@@ -50,9 +50,9 @@ extension ReplicaMachine {
     package enum Question: Hashable, Sendable {
         /// Asks for a ``SlotReport``. A member answers only if it has the same placement.
         case report(SlotSet, placement: UInt64)
-        /// Tells a replica that it missed writes to these slots. It acknowledges with a report.
+        /// Notifies a replica that it missed writes to these slots. It acknowledges with a report.
         case missed(SlotSet, placement: UInt64)
-        /// Fetches a page, without the entries that are older than `since`, and applies it as ``ReplicaMachine/pageModes(of:)`` says.
+        /// Fetches a batch, without the entries older than `since`, and applies it according to ``ReplicaMachine/pageModes(of:)``.
         case pull(PullRequest, since: UInt64, placement: UInt64)
         /// Asks which of these buckets differ.
         case compare([BucketIndex])
@@ -64,7 +64,7 @@ extension ReplicaMachine {
         case reported(ClaimAnswer)
         /// The member has a different placement.
         case disagrees
-        /// A page has been applied. It finished the first `slots` slots of the request, and the next one continues at bucket `next`.
+        /// A batch has been applied. It finished the first `slots` slots of the request, and the next slot continues at bucket `next`.
         case pulled(slots: Int, next: Int, bytes: Int)
         /// The member no longer has a copy of the first requested slot.
         case notHeld

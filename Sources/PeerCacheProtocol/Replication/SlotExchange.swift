@@ -1,16 +1,16 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Reads and changes the store for the messages that peers exchange about slots: reports, pages, comparisons and repairs.
+/// Reads and changes the store for the messages that peers exchange about slots: reports, transfer batches, comparisons and repairs.
 ///
-/// The ``ReplicaMachine`` decides what to ask, and the driver carries the bytes. This type does everything in between, so that the library
-/// and the simulator run the same code. It is a snapshot of one peer, and is created for each message.
+/// The ``ReplicaMachine`` decides what to request, and the driver sends the bytes. This type does everything in between, so that the
+/// library and the simulator run the same code. It is a snapshot of one peer, and is created for each message.
 package struct SlotExchange {
     package struct Cache {
         package let index: CacheIndex
         let name: [UInt8]
         let copies: Int
-        /// `nil` for a primary-backup cache.
+        /// The quorum scheme, or `nil` for a primary-backup cache.
         let scheme: QuorumScheme?
         let isReloadable: Bool
         let secret: HashSecret
@@ -43,14 +43,14 @@ package struct SlotExchange {
 
     // MARK: Reports
 
-    /// The stamp of each cache's latest `removeAll`. Reports and seals carry these, because the asker may have missed one.
+    /// The stamp of each cache's latest `removeAll`. Reports and seals carry these, because the requester may have missed one.
     package var clearedCaches: [(cache: [UInt8], floor: Stamp)] {
         caches.map { (cache: $0.name, floor: store.cacheFloor($0.index)) }.filter { $0.floor > .zero }
     }
 
     package func encode(_ answer: ClaimAnswer) -> [UInt8] { PageWriter.claimAnswer(answer, floors: clearedCaches, tags: store.tagRemovals) }
 
-    /// - Parameter clear: Is called for each cache that the other peer has cleared.
+    /// - Parameter clear: A closure that is called for each cache that the other peer has cleared.
     package func readReport(_ bytes: UnsafeRawBufferPointer, clear: (UnsafeRawBufferPointer, Stamp) -> Void) -> ReplicaMachine.Answer {
         guard let answer = try? PageReader.claimAnswer(bytes, floor: clear, tags: takeLegacyTagRemovals),
             accepts(Stamp(clock: answer.report?.latestClock ?? 0, origin: 0))
@@ -62,19 +62,19 @@ package struct SlotExchange {
         store.take(removals.filter { accepts(Stamp(clock: $0.clock, origin: 0)) })
     }
 
-    // MARK: Pages
+    // MARK: Transfer batches
 
-    /// Returns `nil` if the store does not hold the first slot.
+    /// Builds a transfer batch. Returns `nil` if the store does not have the first slot.
     package func page(_ request: PullRequest, withExpired: Bool, since: UInt64 = 0) -> [UInt8]? {
         store.page(request, now: now, withExpired: withExpired, since: since) { byIndex[$0]?.name ?? [] }
     }
 
-    /// Applies a page to the primary-backup caches. Returns `nil` if it is malformed.
+    /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed.
     package func apply(_ page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode]) -> PageResult? {
         try? store.apply(page: page, asked: asked, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
     }
 
-    /// Applies a page to the strict caches of one scheme. Returns `nil` if it is malformed.
+    /// Applies a batch to the strict caches of one scheme. Returns `nil` if it is malformed.
     package func apply(_ page: UnsafeRawBufferPointer, asked: PullRequest, scheme: QuorumScheme) -> PageResult? {
         try? store.takeIn(page, asked: asked, isDoubtful: true, context(scheme))
     }
@@ -90,7 +90,7 @@ package struct SlotExchange {
 
     // MARK: Anti-entropy
 
-    /// Summarises the entries of the caches that both peers hold.
+    /// Summarizes the entries of the caches that both peers replicate.
     package func summaries(of buckets: [BucketIndex], for other: PeerID, isComparable: (Slot) -> Bool) -> [BucketSummary] {
         let otherIndex = placement.index(of: other)
         return buckets.compactMap { bucket in
@@ -106,9 +106,8 @@ package struct SlotExchange {
         }
     }
 
-    /// Takes the newer entries from another peer's page of one bucket. Returns `nil` if the page is malformed.
-    ///
-    /// - Parameter ship: Is called, under the store's lock, with each entry that the other peer should hold and lacks.
+    /// Takes the newer entries from another peer's batch of one bucket. Returns `nil` if the batch is malformed.
+    /// - Parameter ship: A closure that is called, under the store's lock, with each entry that the other peer should have but lacks.
     package func repair(
         _ bucket: BucketIndex, with page: UnsafeRawBufferPointer, of other: PeerID,
         ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void

@@ -1,12 +1,12 @@
 package import PeerCacheCore
 
-/// A peer's answer to a report request: its group, and its copies of the requested slots.
+/// A peer's response to a report request, which describes its group and its copies of the requested slots.
 package struct SlotReport: Hashable, Sendable {
     /// The ``SlotCopy/origin`` of the peer's group, or zero if the peer is not authoritative.
     package var origin: UInt64
-    /// The distinct descriptions. Slots move in large sets, so there are few of them.
+    /// The distinct `SlotCopy` values. There are only a few, because slots move in large sets.
     private var copies: [SlotCopy] = []
-    /// For each slot, one more than its index in `copies`, or zero. The array is empty if the peer has no copies.
+    /// For each slot, its index in `copies` plus one, or zero if there is no copy. The array is empty if the peer has no copies.
     private var positions: [UInt16] = []
 
     package init(origin: UInt64, slots: SlotSet, copy: (Slot) -> SlotCopy?) {

@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 
-/// Describes one peer's copy of a slot, so that a new owner can tell which copy is the best one.
+/// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
-    /// Identifies the group of peers that wrote this copy: the clock reading at which the group was founded. When two groups merge, the
-    /// one with the earlier origin is the established one. Zero means that the origin is unknown, and counts as the reader's own.
+    /// The clock reading at which the group of peers that wrote this copy was founded. When two groups merge, the one with the earlier
+    /// origin is the established one. Zero means unknown, and is treated as the receiver's own origin.
     package var origin: UInt64 = 0
     /// The clock reading at which the owner of this copy took the slot over. That owner's stamps are at or above it, and the stamps of
     /// earlier owners are below it.
@@ -27,7 +27,7 @@ package struct SlotCopy: Hashable, Sendable {
     package var isEmpty = false
     /// This peer owns the slot and has finished taking it over.
     package var isServing = false
-    /// A replica missed one of this peer's writes and has not been told yet.
+    /// A replica missed one of this peer's writes and has not been notified yet.
     package var hasLaggingReplica = false
     /// This peer is a replica of the slot, and still has to copy it from the owner.
     package var isCatchingUp = false

@@ -1,9 +1,9 @@
 package import PeerCacheCore
 
-/// Slots of which something is true since one reading of the hybrid clock: a peer owns them, or has forgotten what it held of them.
+/// A set of slots with the clock reading at which a peer took them over or discarded them.
 package struct SlotsSince: Hashable, Sendable {
-    /// Most clocks that are told apart, in memory and on the wire. Of more, the slots of the earliest count as of a later one. At worst one of
-    /// two former owners then counts as the later one, or a peer speaks for fewer lists of voters, which delays a vote.
+    /// The maximum number of distinct readings, in memory and on the wire. Beyond it, the earliest are rounded up to a later one. At worst,
+    /// the wrong former owner is then considered the latest, or a peer vouches for fewer voter lists, which delays a vote.
     package static let countMax = 32
 
     package var since: UInt64
@@ -13,10 +13,10 @@ package struct SlotsSince: Hashable, Sendable {
 }
 
 extension [SlotsSince] {
-    /// The latest clock of a slot; 0: there is none.
+    /// Returns the slot's latest clock reading, or zero if it has none.
     subscript(_ slot: Slot) -> UInt64 { reduce(0) { $1.slots.contains(slot) ? Swift.max($0, $1.since) : $0 } }
 
-    /// Adds a slot that is not here yet, unless the clock is 0. Keeps the order of the clocks.
+    /// Adds a slot that is not in the array yet, keeping the array sorted by clock reading. A reading of zero is ignored.
     mutating func insert(_ slot: Slot, since clock: UInt64) {
         if clock == 0 { return }
         let position = firstIndex { $0.since >= clock } ?? endIndex

@@ -1,17 +1,17 @@
 package import PeerCacheCore
 
-/// How the entries of a transferred page are combined with the local ones. The associated values are clock readings.
+/// How the entries of a transfer batch are combined with the local ones. The associated values are clock readings.
 package enum PageMode: Hashable, Sendable {
-    /// The page replaces the local copy. Local writes at or after the reading are newer than the page, so they are kept.
+    /// The batch replaces the local copy. Local writes at or after the reading are newer than the batch, so they are kept.
     case replace(keepingSince: UInt64)
-    /// The page replaces a local copy that another group of peers has written since the reading.
+    /// The batch replaces a local copy that another group of peers has written since the reading.
     case replaceDiverged(since: UInt64)
-    /// The page adds the writes at or after the reading, which the local copy may have missed when the owner crashed.
+    /// The batch adds the writes at or after the reading, which the local copy may have missed when the owner crashed.
     case merge(since: UInt64)
-    /// The page comes from a copy that another group of peers has written since the reading. Earlier removals are taken too, because
-    /// that group may have acknowledged them before it noticed the partition.
+    /// The batch comes from a copy that another group of peers has written since the reading. Earlier removals are taken too, because that
+    /// group may have acknowledged them before it noticed the partition.
     case mergeDiverged(since: UInt64)
-    /// The page comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
+    /// The batch comes from a stale copy of another group. Its values may have been replaced, so only its removals are taken.
     case mergeRemovals
 
     /// The source may leave out entries that are older than this reading.
@@ -53,9 +53,8 @@ package struct TransferPlan: Hashable, Sendable {
 
 extension TransferPlan {
     /// Plans a takeover from the copies that all members have reported (`Protocol.md, "Takeover"`).
-    ///
     /// - Parameters:
-    ///   - others: The other members' copies, in the order of the members' ids.
+    ///   - others: The other members' copies, in ID order.
     ///   - origin: The origin of this peer's group.
     ///   - clock: The hybrid clock's reading, which is past every stamp that the reporting members have seen.
     ///   - startTimes: The clock readings at which the members started. A group with such an origin began empty.
@@ -123,7 +122,7 @@ extension TransferPlan {
         }
     }
 
-    /// Chooses the complete copy of the latest term that covers the most caches. The last one wins a tie, which is this peer's.
+    /// Chooses the complete copy of the latest term that covers the most caches. This peer's copy is listed last, and wins a tie.
     private static func best(of all: [(peer: PeerID, copy: SlotCopy)]) -> (peer: PeerID, copy: SlotCopy)? {
         let usable = all.filter { $0.copy.isComplete && !$0.copy.isStale }
         guard let latest = usable.max(by: { $0.copy.term < $1.copy.term })?.copy else { return nil }

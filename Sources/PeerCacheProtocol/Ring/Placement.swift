@@ -1,13 +1,13 @@
 package import PeerCacheCore
 
-/// What the placement needs to know of a member.
+/// The properties of a member that are needed to compute a placement.
 package struct PlacementMember: Hashable, Sendable {
     package var id: PeerID
-    /// 0...1,000, values outside are clamped; a member of weight 0 holds nothing.
+    /// The member's relative share of the slots, clamped to 0...1,000. A member with weight zero gets no slots.
     package var weight: Int
-    /// Failure domain. Members with equal strings, the empty one included, share a domain.
+    /// The member's failure domain. Members with equal strings share a domain, even if the string is empty.
     package var zone: String
-    /// HLC reading at which it started; 0: unknown. It does not matter for what it holds, only for who asks whom when members meet.
+    /// The clock reading at which the member started, or zero if unknown. It does not affect its slots, only how groups merge.
     package var started: UInt64
 
     package init(id: PeerID, weight: Int = 1, zone: String = "", started: UInt64 = 0) {
@@ -18,41 +18,38 @@ package struct PlacementMember: Hashable, Sendable {
     }
 }
 
-/// Why no placement can be built; says which bound was broken.
+/// The limit that was exceeded when building a placement.
 package enum PlacementError: Error, Hashable, Sendable {
     /// `ranks` must lie in 1...7.
     case ranks(Int)
-    /// At most 65,535 members fit the 16-bit table.
+    /// The table's 16-bit indices allow at most 65,535 members.
     case members(Int)
 }
 
-/// Who holds what: for every slot the ordered list of its peers, owner first. Immutable, and a pure function of the member set.
+/// Assigns each slot an ordered list of peers, starting with its owner. A placement is immutable, and depends only on the member set.
 ///
-/// The rules are in `PlacementBuilder`. The first r ranks do not depend on how many more are kept, so peers that keep more copies
-/// agree with those that keep fewer.
+/// `PlacementBuilder` describes the rules. The first r ranks do not depend on how many more are computed, so peers that keep different
+/// numbers of replicas agree with each other.
 package struct Placement: Sendable {
-    /// Names the member table that this was built from, departed members included: the same members after a change have another digest. Given by
-    /// the caller and kept as it is.
+    /// The caller's digest of the member table. It covers departed members too, so returning to an earlier member set changes it.
     package var digest: UInt64
-    /// All members, sorted by id, weight 0 included. The indices of this type are positions in this array.
+    /// All members, including those with weight zero, sorted by ID. A member index is a position in this array.
     package let members: [PlacementMember]
-    /// Peers kept for every slot: the ranks asked for, or fewer when fewer members have weight. 0...7.
+    /// The number of peers per slot, from 0 to 7. It is less than requested if too few members have a weight.
     package let ranks: Int
-    /// Member index at slot × `ranks` + rank. Every seat is taken.
+    /// The member index for each slot and rank, at position slot × `ranks` + rank. Every position is filled.
     private let table: ContiguousArray<UInt16>
 
-    /// Most ranks that can be kept.
     package static let ranksMax = 7
 
-    /// A placement without peers.
     package static let empty = Placement(digest: 0, members: [], ranks: 0, table: [])
 
-    /// Builds the placement of a member set. The order of `members` does not matter; of entries with one id only one is used.
+    /// Builds the placement of a member set. The order of `members` does not matter, and only one entry is used for each ID.
     /// - Parameters:
-    ///   - digest: kept, not looked at.
-    ///   - ranks: copies to keep per slot, the owner's included, 1...7.
-    /// - Throws: ``PlacementError`` when `ranks` or the number of members is out of bounds.
-    /// - Complexity: O(slots × min(members, 16)) in time and memory, whatever the weights; allocates.
+    ///   - digest: The digest to store. It does not affect the result.
+    ///   - ranks: The number of replicas per slot, including the owner, from 1 to 7.
+    /// - Throws: ``PlacementError`` if `ranks` or the number of members is out of bounds.
+    /// - Complexity: O(slots × min(members, 16)) in time and memory, regardless of the weights.
     package static func build(members: [PlacementMember], digest: UInt64, ranks: Int) throws(PlacementError) -> Placement {
         guard (1...ranksMax).contains(ranks) else { throw .ranks(ranks) }
         guard members.count <= Int(UInt16.max) else { throw .members(members.count) }
@@ -64,7 +61,7 @@ package struct Placement: Sendable {
         return Placement(digest: digest, members: sorted, ranks: builder.ranks, table: builder.table)
     }
 
-    /// The placement of a single member, which has weight: it holds everything.
+    /// Returns a placement in which one member owns every slot. The member must have a weight.
     package static func alone(_ member: PlacementMember, digest: UInt64) -> Placement {
         Placement(digest: digest, members: [member], ranks: 1, table: ContiguousArray(repeating: 0, count: Slot.count))
     }
@@ -76,7 +73,7 @@ package struct Placement: Sendable {
         self.table = table
     }
 
-    /// By id; a duplicated id by the rest, so that arrival order decides nothing.
+    /// Orders members by ID. Duplicates are ordered by their other fields, so that the input order cannot affect the result.
     private static func precedes(_ left: PlacementMember, _ right: PlacementMember) -> Bool {
         if left.id != right.id { return left.id < right.id }
         return left.weight != right.weight ? left.weight < right.weight : left.zone < right.zone
@@ -86,43 +83,43 @@ package struct Placement: Sendable {
 // MARK: Lookups
 
 extension Placement {
-    /// True when no member has weight: nobody owns anything.
+    /// Whether no member has a weight, so that no slot has an owner.
     package var isEmpty: Bool { ranks == 0 }
 
-    /// Index of the peer that answers for a key, or nil when the placement is empty.
-    /// - Parameter hash: 64-bit key hash; its top 14 bits are the slot.
-    /// - Complexity: O(1), one shift and one load; no lock, no allocation.
+    /// Returns the member index of a key's owner, or `nil` if the placement is empty.
+    /// - Parameter hash: The key's 64-bit hash, whose top 14 bits select the slot.
+    /// - Complexity: O(1). It takes one shift and one load, and neither locks nor allocates.
     package func ownerIndex(hash: UInt64) -> Int? { isEmpty ? nil : Int(table[Slot(hash: hash).index * ranks]) }
 
-    /// The first peer of the slot's list, or nil when the placement is empty. O(1).
+    /// Returns the slot's owner in constant time, or `nil` if the placement is empty.
     package func owner(of slot: Slot) -> PeerID? { isEmpty ? nil : members[Int(table[slot.index * ranks])].id }
 
-    /// The first `copies` peers of the slot's list, owner first, distinct; fewer when fewer are kept. Allocates.
+    /// Returns a new array of up to `copies` distinct peers of the slot, starting with the owner.
     package func peers(of slot: Slot, copies: Int) -> [PeerID] { peerIndices(of: slot, copies: copies).map { members[Int($0)].id } }
 
-    /// As ``peers(of:copies:)``, as indices into ``members``. O(1), no allocation.
+    /// Like ``peers(of:copies:)``, but returns indices into ``members``, in constant time and without allocating.
     package func peerIndices(of slot: Slot, copies: Int) -> ArraySlice<UInt16> {
         let start = slot.index * ranks
         return table[start..<start + min(max(copies, 0), ranks)]
     }
 
-    /// Whether the member at `index` is among the first `copies` peers of the slot, 1...7. O(ranks), no allocation.
+    /// Whether the member at `index` is among the slot's first `copies` (1 to 7) peers. This is O(ranks) and does not allocate.
     package func isHolder(_ index: Int, of slot: Slot, copies: Int) -> Bool { rank(of: index, in: slot) < copies }
 
-    /// The place of the member at `index` in the slot's list, 0 for the owner; 255 when it is not in the list. O(ranks), no allocation.
+    /// Returns the member's rank in the slot, which is 0 for the owner and 255 if it is not listed. This is O(ranks) and does not allocate.
     package func rank(of index: Int?, in slot: Slot) -> UInt8 {
         guard let index else { return .max }
         for rank in 0..<ranks where Int(table[slot.index * ranks + rank]) == index { return UInt8(rank) }
         return .max
     }
 
-    /// Position of a peer in ``members``, or nil when it is not among them. O(log members).
+    /// Returns a peer's position in ``members`` by binary search, or `nil` if it is not a member.
     package func index(of id: PeerID) -> Int? {
         let index = members.partitioningIndex { $0.id >= id }
         return index < members.count && members[index].id == id ? index : nil
     }
 
-    /// Slots per member at one rank (0: owned), in the order of ``members``; all zero for a rank that is not kept. O(slots), allocates.
+    /// Counts each member's slots at one rank, in the order of ``members``. All counts are zero for an unused rank. This is O(slots).
     package func slotCounts(rank: Int) -> [Int] {
         var counts = [Int](repeating: 0, count: members.count)
         guard rank >= 0, rank < ranks else { return counts }

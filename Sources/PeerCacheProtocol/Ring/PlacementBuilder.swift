@@ -1,62 +1,63 @@
 internal import PeerCacheCore
 
-/// Seats peers on slots: each rank in turn, each slot in turn, the nearest peer that fits.
+/// Computes the table of a `Placement`. For each rank and then each slot, it picks the nearest eligible peer that has room.
 ///
-/// A peer fits when it does not hold the slot yet, is in a zone that does not (while there are such zones), and has room: it may hold
-/// ⌈1.05 × its fair share⌉ slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded Loads", 2016). Where this cannot be met, as
-/// with zones or weights that are too unequal, the bound gives way and then the zones; every seat is always filled.
+/// A peer is eligible if it is not in the slot's list yet, and is in a new zone as long as unused zones remain. It has room for ⌈1.05 × its
+/// fair share⌉ slots at each rank (Mirrokni et al., "Consistent Hashing with Bounded Loads", 2016). If zones or weights are too unequal for
+/// that, the load bound is relaxed first and the zone rule second, so that every position is always filled.
 ///
-/// Ours differs from the paper's ring (figures: worst of 20 to 200 member sets, 2 ranks). With 150 points per peer the shares vary by 8 %, the
-/// bound turns away 1.5 % of the slots, and which ones changes with each member: one leave of 16 peers moved up to 1.25/N of the owned slots
-/// (of 100: 1.58/N), and only 90 % of a killed peer's slots went to the holder of their first copy (mean 97 %). With ``SlotPreferences`` the
-/// bound is all but idle up to 8 peers and turns away 0.01 % of the slots at 16: 1.05/N and 99.6 % (of 100: 1.24/N and 93 %, mean 98.4 %).
-/// Plain rendezvous order moved up to 1.39/N of 100; seating the nearest pairs first, instead of slot by slot, moved as much and promoted
-/// fewer copies (mean 96.7 % of 100).
+/// The paper's ring is not used, because it moves more slots. The following figures are the worst of 20 to 200 member sets, with 2 ranks.
+/// With 150 ring points per peer, shares vary by 8 % and the bound displaces 1.5 % of the slots, different ones for each member set. One
+/// departure from 16 peers moved up to 1.25/N of the owned slots (100 peers: 1.58/N), and only 90 % of a killed peer's slots went to their
+/// first replica (mean 97 %). With ``SlotPreferences``, the bound barely applies up to 8 peers and displaces 0.01 % of the slots at 16. The
+/// figures are then 1.05/N and 99.6 % (100 peers: 1.24/N and 93 %, mean 98.4 %). Plain rendezvous order moved up to 1.39/N with 100 peers.
+/// Assigning the nearest pairs first, instead of slot by slot, moved as many slots and promoted fewer replicas (mean 96.7 % with 100
+/// peers).
 ///
-/// With zones the next in line may be of the killed peer's zone and hold no copy: (m - 1)/(N - 1) of the slots with m of N peers in each zone.
-/// The copy's holder then keeps its copy, and the new owner has to ask it.
+/// With zones, a killed owner's successor may be in the same zone and have no data. With m of N peers in each zone, this affects (m - 1)/(N
+/// - 1) of the slots. The existing replica then keeps its data, and the new owner has to fetch the slot from it.
 ///
-/// Works on plain memory: in a debug build an access to an array takes fifty times as long, and there are millions.
+/// The builder uses unsafe buffers, because it makes millions of accesses and arrays are fifty times slower in a debug build.
 struct PlacementBuilder: ~Copyable {
-    /// Peers kept per slot: as asked for, or as many as have weight.
+    /// The number of peers per slot, which is at most the number of members that have a weight.
     let ranks: Int
-    /// Member index at slot × `ranks` + rank.
+    /// The member index for each slot and rank, at position slot × `ranks` + rank.
     private(set) var table: ContiguousArray<UInt16> = []
 
-    /// What is known of a member that has weight. All arrays below go by position among these.
+    /// A member that has a weight. The buffers below identify peers by their position in `peers`.
     private struct Peer {
         var member: UInt16
         var weight: Int
         var zone: Int
-        /// Most slots at one rank.
+        /// The maximum number of slots at one rank.
         var slotsMax: Int
     }
     private let peers: UnsafeMutableBufferPointer<Peer>
     private let zoneCount: Int
     private let preferences: SlotPreferences
-    /// Position in `peers` at slot × `ranks` + rank.
+    /// The table under construction. It has the layout of `table`, but stores positions in `peers`.
     private let seats: UnsafeMutableBufferPointer<UInt16>
-    /// Slots taken at the current rank, by peer.
+    /// The number of slots that each peer has at the current rank.
     private let loads: UnsafeMutableBufferPointer<Int>
-    /// Peers that have room at the current rank, by zone, and in all.
+    /// The number of peers that have room at the current rank, per zone and in total.
     private let openInZone: UnsafeMutableBufferPointer<Int>
     private var open = 0
-    /// Where the search of ``makeRoom(_:_:)`` stands, and how many more slots it may look at for the current rank.
+    /// The position of the search in ``makeRoom(_:_:)``, and how many more slots it may examine at the current rank.
     private var repairCursor = 0
     private var repairLooksLeft = 0
 
-    /// Slots of a peer per slot of its fair share, in percent.
+    /// The load bound, as a percentage of a peer's fair share.
     static let loadPercentMax = 105
-    /// Bounds the repairs of one rank to a few rounds over all slots.
+    /// Limits the search for swaps at one rank to a few passes over all slots.
     private static let repairLooksMax = 4 * Slot.count
 
-    /// - Parameter members: sorted by id, without duplicates, at most 65,535.
+    /// - Parameter members: At most 65,535 members, sorted by ID and without duplicates.
     init(members: [PlacementMember], ranks: Int) {
         let weights = members.map { min(max($0.weight, 0), 1000) }
         let total = weights.reduce(0, +)
         var peers: [Peer] = []
         for (index, weight) in weights.enumerated() where weight > 0 {
-            let share = Slot.count * Self.loadPercentMax * weight  // at most 1.8 × 10⁹
+            let share = Slot.count * Self.loadPercentMax * weight  // This is at most 1.8 × 10⁹.
             let slotsMax = (share + 100 * total - 1) / (100 * total)
             peers.append(Peer(member: UInt16(truncatingIfNeeded: index), weight: weight, zone: 0, slotsMax: slotsMax))
         }
@@ -113,9 +114,9 @@ struct PlacementBuilder: ~Copyable {
         openInZone[peers[peer].zone] -= 1
     }
 
-    /// Whether a peer may take the seat as far as the lower ranks of the slot are concerned.
+    /// Whether a peer is eligible for this rank, given the peers at the slot's lower ranks.
     private func fits(_ peer: Int, _ slot: Int, _ rank: Int) -> Bool {
-        // While there are more zones than ranks below, those ranks are in different zones: a new one is left.
+        // If there are more zones than lower ranks, an unused zone remains, and the peer must be in one.
         let needsNewZone = rank < zoneCount
         let start = slot * ranks
         for seat in start..<start + rank {
@@ -128,7 +129,7 @@ struct PlacementBuilder: ~Copyable {
     private mutating func choose(_ slot: Int, _ rank: Int) -> Int {
         if openFits(slot, rank) {
             if let peer = nearestWithRoom(slot, rank) { return peer }
-            // The list ended early. Rare, and nobody's preference is known here: the least loaded evens out best.
+            // In rare cases the preference list is too short. The least loaded peer is then the best choice for balance.
             if let peer = leastLoaded(slot, rank, where: { hasRoom($0) }) { return peer }
         }
         if let peer = makeRoom(slot, rank) { return peer }
@@ -136,7 +137,7 @@ struct PlacementBuilder: ~Copyable {
             let peer = preferences.peer(at: position)
             if fits(peer, slot, rank) { return peer }
         }
-        // Some peer fits: a new zone or, with all zones in use, one of the `peers.count - rank` others.
+        // An eligible peer always exists, either in an unused zone or among the `peers.count - rank` remaining peers.
         return leastLoaded(slot, rank, where: { _ in true }) ?? 0
     }
 
@@ -148,7 +149,7 @@ struct PlacementBuilder: ~Copyable {
         return nil
     }
 
-    /// Whether any peer that has room fits; saves searching all peers where unequal zones or weights fill those that fit.
+    /// Whether any eligible peer has room. This avoids searching all peers when unequal zones or weights have filled the eligible ones.
     private func openFits(_ slot: Int, _ rank: Int) -> Bool {
         var left = open
         let start = slot * ranks
@@ -159,7 +160,7 @@ struct PlacementBuilder: ~Copyable {
         return left > 0
     }
 
-    /// The fitting peer with the fewest slots at this rank for its weight; of equals the first.
+    /// Returns the eligible peer with the fewest slots at this rank, relative to its weight. The first one wins a tie.
     private func leastLoaded(_ slot: Int, _ rank: Int, where allowed: (Int) -> Bool) -> Int? {
         var best: Int?
         for peer in peers.indices where allowed(peer) {
@@ -169,13 +170,13 @@ struct PlacementBuilder: ~Copyable {
         return best
     }
 
-    /// All peers that fit are full, and those with room hold the slot already, as happens when there are hardly more peers than ranks, or when
-    /// weights differ a lot. Finds an earlier slot whose peer fits here and can be replaced there by one with room. Lower ranks stay, so that
-    /// no rank depends on a higher one.
+    /// Frees an eligible peer when all of them are full, which happens with very unequal weights or barely more peers than ranks. It finds
+    /// an earlier slot whose peer is eligible here, and gives that slot to a peer with room. Lower ranks are not changed, so that no rank
+    /// depends on a higher one.
     private mutating func makeRoom(_ slot: Int, _ rank: Int) -> Int? {
-        // At the last rank each slot has one peer left, and nothing can be exchanged.
+        // At the last rank, each slot has only one candidate left, so no swap is possible.
         guard open > 0, rank > 0, rank < peers.count - 1 else { return nil }
-        // Goes on where the last repair ended: what could not be used then mostly cannot be used now.
+        // Resume where the last search ended, because the slots that it skipped are most likely still unusable.
         for _ in 0..<min(slot, repairLooksLeft) {
             repairLooksLeft -= 1
             repairCursor = repairCursor + 1 < slot ? repairCursor + 1 : 0

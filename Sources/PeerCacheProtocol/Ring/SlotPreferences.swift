@@ -1,27 +1,29 @@
 internal import PeerCacheCore
 
-/// For every slot the peers nearest to it, nearest first: the order in which the slot would like to be held.
+/// Lists the nearest peers of each slot, in the order in which `PlacementBuilder` considers them.
 ///
-/// The distance between a peer and a slot depends on the two alone, so a peer that goes only takes itself out of the lists, and the next in
-/// each list is the one that held the first copy. That is rendezvous hashing (Thaler and Ravishankar, "Using Name-Based Mappings to Increase
-/// Hit Rates", 1998) with exponentially distributed distances for weights (Schindelhauer and Schomaker, "Weighted Distributed Hash Tables",
-/// 2005). Two things differ. A peer visits all slots in a pseudo-random order of its own, as in Maglev (Eisenbud et al., 2016), and its k-th
-/// visit has about the k-th smallest distance; drawing distances freely doubles the variance of the shares, and with it what the load bound
-/// moves. And the visits stop where the lists are long enough, so that the work does not grow with the number of peers.
+/// The distance between a peer and a slot depends only on those two. A departure therefore only removes that peer from the lists, and the
+/// next in line is the first replica. This is rendezvous hashing (Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit
+/// Rates", 1998), with exponentially distributed distances for weights (Schindelhauer and Schomaker, "Weighted Distributed Hash Tables",
+/// 2005).
+///
+/// There are two differences. First, each peer visits the slots in its own pseudo-random order, as in Maglev (Eisenbud et al., 2016), and
+/// its k-th visit gets roughly the k-th smallest distance. Independent distances would double the variance of the shares, so the load bound
+/// would move more slots. Second, visits stop once the lists are long enough, so the work does not grow with the number of peers.
 struct SlotPreferences: ~Copyable {
-    /// Visits of all slots, by slot, then by distance: distance in the upper 48 bits, peer in the lower 16.
+    /// All visits, sorted by slot and then by distance. The upper 48 bits hold the distance, and the lower 16 hold the peer.
     private let visits: UnsafeMutableBufferPointer<UInt64>
-    /// Where each slot's visits begin; one more entry than slots.
+    /// The index of each slot's first visit, followed by the total count.
     private let starts: UnsafeMutableBufferPointer<Int>
 
-    /// Mean length of a list when there are more peers than that. With fewer, every list names every peer.
+    /// The mean length of a list. If there are no more peers than this, every list contains every peer.
     static let depth = 16
 
-    /// - Parameter peers: id and weight (1...1,000) of at most 65,536 peers; the lists name them by their position.
+    /// - Parameter peers: The IDs and weights (1...1,000) of at most 65,536 peers. The lists refer to them by position.
     init(peers: [(id: PeerID, weight: Int)]) {
         let weight = peers.reduce(0) { $0 + $1.weight }
         let horizon = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
-        // A peer makes at most one visit, and one for rounding, more than its share of the depth.
+        // Each peer exceeds its share of the depth by at most two visits, one of which is due to rounding.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
         let slots = UnsafeMutableBufferPointer<UInt16>.allocate(capacity: visitsMax)
@@ -43,7 +45,7 @@ struct SlotPreferences: ~Copyable {
         }
         for slot in 0..<Slot.count { starts[slot + 1] += starts[slot] }
         visits = .allocate(repeating: 0, count: count)
-        // Each visit to its slot by counting, then each short list by insertion. `starts` moves one slot on meanwhile.
+        // Counting-sort the visits by slot, which shifts `starts` by one slot, and then insertion-sort each short list.
         for visit in 0..<count {
             let slot = Int(slots[visit])
             visits[starts[slot]] = unsorted[visit]
@@ -73,24 +75,24 @@ struct SlotPreferences: ~Copyable {
         }
     }
 
-    /// Range of a slot's list for ``peer(at:)``; may be empty.
+    /// Returns the positions of a slot's list, for use with ``peer(at:)``. The range may be empty.
     func range(of slot: Int) -> Range<Int> { starts[slot]..<starts[slot + 1] }
 
     func peer(at position: Int) -> Int { Int(truncatingIfNeeded: visits[position] & 0xFFFF) }
 }
 
-/// The slots in the order in which one peer visits them, each once, with rising distances.
+/// Generates the order in which one peer visits the slots. Each slot is visited once, at increasing distances.
 struct SlotVisits {
-    /// Visits made so far, 0...16,384.
+    /// The number of visits so far, from 0 to 16,384.
     private(set) var count = 0
-    /// No later visit is nearer than this.
+    /// A lower bound on the distance of all later visits.
     private(set) var reached: UInt64 = 0
     private let weight: UInt64
     private let keys: (UInt32, UInt32, UInt32, UInt32, UInt32, UInt32)
     private var jitter: UInt32
     private let jitterStep: UInt32
 
-    /// Mean distance at weight 1. The farthest slot lies at about 10.3 times this, so distances need 48 bits.
+    /// The mean distance at weight 1. The farthest slot is about 10.3 times as far, so distances need 48 bits.
     static let unit: UInt64 = 1 << 44
 
     init(id: PeerID, weight: Int) {
@@ -106,16 +108,16 @@ struct SlotVisits {
         jitterStep = fourth.1 | 1
     }
 
-    /// The next slot and its distance. Not to be called after 16,384 visits.
+    /// Returns the next slot and its distance. Do not call this more than 16,384 times.
     mutating func next() -> (slot: Int, distance: UInt64) {
-        // Odd factors, sums and shifted exclusive ors are bijections of 14 bits, and so is what they make together.
+        // Multiplying by an odd number, adding and xor-shifting are all bijections on 14 bits, so their composition is one too.
         let mask = UInt32(Slot.count - 1)
         var slot = (UInt32(truncatingIfNeeded: count) &* keys.0 &+ keys.1) & mask
         slot ^= slot >> 7
         slot = (slot &* keys.2 &+ keys.3) & mask
         slot ^= slot >> 7
         slot = (slot &* keys.4 &+ keys.5) & mask
-        // Of n exponential variables of rate w the k-th smallest lies 1 / w(n - k) above the one before it, in the mean.
+        // Among n exponential variables with rate w, the expected gap before the k-th smallest is 1 / (w × (n - k)).
         let gap = Self.unit / (weight &* UInt64(max(1, Slot.count - count)))
         jitter = jitter &+ jitterStep
         let distance = reached &+ (gap &* UInt64(jitter >> 16)) >> 16

@@ -1,10 +1,9 @@
 internal import CProtobufC
 
-/// Memory for the structs of one decoded frame, or of one message that is being encoded. It is taken by bumping an offset, and given back
-/// all at once.
+/// A bump allocator for the protobuf-c structs of one frame that is being decoded, or one message that is being encoded.
 ///
-/// protobuf-c turns a mebibyte of hostile wire bytes into 84 MiB of structs, so the total has a hard cap; an allocation
-/// above it fails and the frame is refused. The first block is kept between frames, so that ordinary frames allocate nothing.
+/// protobuf-c can expand 1 MiB of malicious input into 84 MiB of structs, so the total has a hard cap. An allocation above the cap fails,
+/// and the frame is rejected. All memory is freed at once, except for the first block, so that ordinary frames do not allocate.
 package final class BumpArena {
     private struct State {
         var current: UnsafeMutableRawPointer
@@ -12,7 +11,7 @@ package final class BumpArena {
         var offset = 0
         var taken = 0
         var cap = 0
-        /// Blocks beyond the first, of the frame at hand.
+        /// The additional blocks that were allocated for the current frame.
         var extra: [UnsafeMutableRawPointer] = []
     }
 
@@ -20,7 +19,7 @@ package final class BumpArena {
     private static let alignment = 16
 
     private let first: UnsafeMutableRawPointer
-    /// At a stable address: protobuf-c hands it back to the functions below.
+    /// The state needs a stable address, because protobuf-c passes it back to the allocation callback.
     private let state: UnsafeMutablePointer<State>
     private let allocator: UnsafeMutablePointer<ProtobufCAllocator>
 
@@ -32,7 +31,7 @@ package final class BumpArena {
         allocator.initialize(
             to: ProtobufCAllocator(
                 alloc: { data, count in BumpArena.allocate(data, count) },
-                free: { _, _ in },  // everything goes at once, in `reset`
+                free: { _, _ in },  // `reset` frees everything at once.
                 allocator_data: UnsafeMutableRawPointer(state)))
     }
 
@@ -44,10 +43,10 @@ package final class BumpArena {
         first.deallocate()
     }
 
-    /// Bytes handed out since the last reset.
+    /// The number of bytes allocated since the last reset.
     package var taken: Int { state.pointee.taken }
 
-    /// Gives everything back; the next frame may take `cap` bytes.
+    /// Frees all allocations, and sets the cap for the next frame.
     package func reset(cap: Int) {
         releaseExtraBlocks()
         state.pointee.offset = 0
@@ -55,20 +54,20 @@ package final class BumpArena {
         state.pointee.cap = cap
     }
 
-    /// Call when the frame has been handled: a connection that falls silent must not hold what its last frame took.
+    /// Call this after handling a frame, so that an idle connection does not retain the memory of its last frame.
     package func releaseExtraBlocks() {
         guard !state.pointee.extra.isEmpty else { return }
         for block in state.pointee.extra { block.deallocate() }
         state.pointee.extra.removeAll()
         state.pointee.current = first
         state.pointee.currentBytes = Self.blockBytes
-        // Nothing fits before the next reset.
+        // Make every allocation fail until the next reset.
         state.pointee.offset = Self.blockBytes
         state.pointee.cap = 0
     }
 
-    /// The message that the bytes hold, or nil. What it points at lives until the next reset.
-    /// - Parameter initialize: the `init` function of its type. It names the descriptor, whose address Swift cannot take by itself.
+    /// Decodes a message, or returns `nil` on failure. The message's pointers are valid until the next reset.
+    /// - Parameter initialize: The message type's `init` function. It provides the descriptor, whose address Swift cannot take directly.
     func unpack<Message>(
         _ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void
     ) -> Message? {

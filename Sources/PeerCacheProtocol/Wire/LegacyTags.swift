@@ -3,10 +3,10 @@ internal import CProtobufC
 internal import PeerCacheMembership
 package import PeerCacheStore
 
-/// Translates tags for peers of commit a5176cb, which know at most seven tags of four bytes for a value.
+/// Translates tags for peers of commit a5176cb, which support at most seven four-byte tags per value.
 ///
-/// If such a peer stored a value without all of its tags, a removal could miss the value. So a value whose tags do not fit reaches the peer
-/// as a removal or as a miss.
+/// If such a peer stored a value without all its tags, a tag removal could miss the value. A value whose tags do not fit is therefore sent
+/// to that peer as a removal or a miss.
 package enum LegacyTags {
     package static let countMax = 7
     private static let tagBytes = 4
@@ -14,7 +14,7 @@ package enum LegacyTags {
     /// Whether a legacy peer can represent the tags.
     package static func fit(_ tags: ValueTags) -> Bool { tags.count <= countMax && tags != .tooMany }
 
-    /// Returns the legacy form of a list of tags, or nil if they do not fit.
+    /// Returns the legacy form of a list of tags, or `nil` if they do not fit.
     static func encode(_ bytes: UnsafeRawBufferPointer) -> [UInt8]? {
         guard let tags = ValueTags(bytes), fit(tags) else { return nil }
         return tags.tags.map(\.legacyHash.littleEndian).withUnsafeBytes { Array($0) }
@@ -53,7 +53,7 @@ package enum LegacyTags {
         let tags = encode(UnsafeRawBufferPointer(message.tags))
         message.tags = ProtobufCBinaryData()
         if tags == nil {
-            // In a `load` response, the missing time to live says that there is no old value.
+            // In a `load` response, omitting the time to live indicates that there is no old value.
             (message.value, message.ttl_ms) = (ProtobufCBinaryData(), 0)
             if message.status == ResponseStatus.ok.rawValue { message.status = ResponseStatus.absent.rawValue }
         }

@@ -3,16 +3,16 @@ internal import CProtobufC
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Reads the values of requests and answers about slots.
+/// Decodes and validates the payloads of messages about slots, such as reports, transfer batches, comparisons and seals.
 package enum PageReader {
-    /// What a page says of one bucket.
+    /// One bucket of a transfer batch.
     package struct Bucket {
         package var index: BucketIndex
         package var floor: Stamp
         package var entries: [WireEntry]
-        /// The floors of caches that the other is still gathering; their index as in an entry.
+        /// The separate watermarks of caches that the source is still fetching. Caches are identified by index, as in an entry.
         package var gathered: [(cache: Int, floor: Stamp)] = []
-        /// Upper limits on ``floor`` for some caches, by name. They are the same for all buckets of a page.
+        /// Upper limits on ``floor`` for some caches, by name. They are the same for all buckets of a batch.
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
@@ -21,14 +21,14 @@ package enum PageReader {
         _ body: (Message) throws(WireError) -> Result
     ) throws(WireError) -> Result {
         let arena = BumpArena()
-        // An entry that only says a zero floor takes four bytes.
+        // Allow for twice the size, because an entry that only carries a zero watermark takes just four bytes on the wire.
         arena.reset(cap: WireDecoder.arenaCap(frameBytes: 2 * bytes.count))
         guard let message = arena.unpack(bytes, initialize) else { throw .undecodable }
         return try body(message)
     }
 
-    /// Calls `body` for each bucket of a page, with the names of the caches that its entries refer to.
-    /// - Returns: how many slots of the request are finished, and where the next one goes on.
+    /// Calls `body` for each bucket of a transfer batch, with the names of the caches that its entries refer to.
+    /// - Returns: The number of requested slots that are finished, and the bucket at which the next slot continues.
     package static func page(
         _ bytes: UnsafeRawBufferPointer, _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
     ) throws(WireError) -> (slots: Int, next: Int) {
@@ -86,7 +86,7 @@ package enum PageReader {
         try unpack(bytes, peercache__claim__init) { message throws(WireError) in (try slots(message.slots), message.missed != 0) }
     }
 
-    /// Calls `floor` for each cache that was cleared, and `tags` with what is known of removed tags.
+    /// Decodes a report response. It calls `floor` for each cache that was cleared, and `tags` with the sender's tag removals.
     package static func claimAnswer(
         _ bytes: UnsafeRawBufferPointer, floor: (UnsafeRawBufferPointer, Stamp) -> Void, tags: ([TagRemoval]) -> Void = { _ in }
     ) throws(WireError) -> ClaimAnswer {
@@ -138,7 +138,7 @@ package enum PageReader {
         return slots
     }
 
-    /// Slots or buckets by their numbers.
+    /// Converts wire numbers to slots or buckets, and throws if any is out of range.
     static func all<Element>(
         _ numbers: UnsafePointer<UInt32>?, _ count: Int, _ element: (Int) -> Element?
     ) throws(WireError) -> [Element] {

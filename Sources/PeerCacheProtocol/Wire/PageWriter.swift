@@ -3,7 +3,7 @@ internal import CProtobufC
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Writes the values of requests and answers about slots.
+/// Encodes the payloads of messages about slots. `PageReader` decodes them.
 package enum PageWriter {
     package static func pull(_ request: PullRequest) -> [UInt8] {
         packed(peercache__pull__init) { message, arena in

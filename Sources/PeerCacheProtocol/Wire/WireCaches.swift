@@ -1,21 +1,21 @@
 internal import CPeerWire
 internal import CProtobufC
 
-/// What peers that have not registered a fast cache must know to keep its values: an item of the value of `introduce`.
+/// Describes a primary-backup cache in an `introduce` request, so that peers which have not registered it can store its values.
 package struct WireCache: Hashable, Sendable {
-    /// UTF-8.
+    /// The cache's name, in UTF-8.
     package var name: [UInt8]
-    /// Of its types, as in requests.
+    /// The fingerprint of the key type, value type and codec, as in a request.
     package var type: UInt32
     package var copies: Int
     package var ackedBy: Int
     package var nearMilliseconds: UInt64
     package var staleMilliseconds: UInt64
-    /// Its values begin with a ``SourceVersion``.
+    /// Whether the cache's values begin with a ``SourceVersion``.
     package var isVersioned: Bool
-    /// The sender has not registered it itself.
+    /// Whether the sender learned of the cache from another peer, instead of registering it.
     package var isRelayed: Bool
-    /// The name of the cache that this one replaces, in UTF-8; empty if there is none.
+    /// The UTF-8 name of the cache that this one replaces, or an empty array if there is none.
     package var replaces: [UInt8]
 
     package init(
@@ -28,9 +28,9 @@ package struct WireCache: Hashable, Sendable {
     }
 }
 
-/// The value of a request of kind `introduce`.
+/// Encodes and decodes the payload of an `introduce` request.
 package enum WireCaches {
-    /// Caches of one request.
+    /// The maximum number of caches per request.
     package static let countMax = 512
 
     package static func bytes(_ caches: some Sequence<WireCache>) -> [UInt8] {

@@ -4,32 +4,30 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheStore
 
-/// Decodes frames that a peer sent: protobuf-c into a capped arena, then one check per message that turns it into a Swift value.
-///
-/// One per connection; not shared between threads.
+/// Decodes the frames of one connection. It unpacks each frame with protobuf-c into a capped arena, then validates each message and
+/// converts it to a Swift value. A decoder is not thread-safe.
 package final class WireDecoder {
     private let arena = BumpArena()
 
     package init() {}
 
-    /// Bytes of memory that the structs of a frame of `count` bytes may take. The fixed part is for many small items: an answer without a
-    /// value takes 6 bytes on the wire and some 200 in memory.
+    /// Returns the memory limit for decoding a frame of `count` bytes. The constant part allows for many small items, because a response
+    /// without a value takes 6 bytes on the wire and about 200 in memory.
     package static func arenaCap(frameBytes count: Int) -> Int { min(256 * 1024 + 16 * count, 4 * 1024 * 1024) }
 
-    /// Memory the last frame took.
+    /// The number of bytes that were allocated for the last frame.
     package var arenaBytesTaken: Int { arena.taken }
 
-    /// The clock of a frame without decoding the rest, or nil when the frame does not begin with it.
+    /// Returns a frame's clock reading without decoding the rest, or `nil` if the frame does not begin with one.
     package static func clock(of frame: UnsafeRawBufferPointer) -> UInt64? {
         guard frame.count >= 9, frame[0] == 0x09 else { return nil }
         return UInt64(littleEndian: frame.loadUnaligned(fromByteOffset: 1, as: UInt64.self))
     }
 
-    /// Decodes one frame and calls `body` for each message in it, after the whole frame has been checked for shape. Pointers in the messages
-    /// are valid during the call of `body` only.
+    /// Checks a frame's structure, and then calls `body` for each of its messages. A message's pointers are valid only during that call.
     ///
-    /// Throws when the frame is not acceptable; messages before the bad one may have been delivered. Close the connection then.
-    /// - Complexity: O(bytes); memory as ``arenaCap(frameBytes:)``.
+    /// If this throws, the frame is invalid and the connection must be closed. Earlier messages in the frame may have been delivered.
+    /// - Complexity: O(bytes). Memory is limited by ``arenaCap(frameBytes:)``.
     package func decode(_ frame: UnsafeRawBufferPointer, _ body: (WireMessage) -> Void) throws(WireError) {
         guard frame.count <= WireLimits.frameBytesMax else { throw .frameTooLong }
         arena.reset(cap: Self.arenaCap(frameBytes: frame.count))
@@ -64,7 +62,7 @@ package final class WireDecoder {
         }
         for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) { body(.cancel(id: id)) }
         if message.goodbye != 0 {
-            // A reason of a later version is still a goodbye.
+            // An unknown reason from a newer version still closes the connection.
             body(.goodbye(UInt8(exactly: message.goodbye - 1).flatMap(Goodbye.init(rawValue:)) ?? .idle))
         }
     }
@@ -159,12 +157,12 @@ package final class WireDecoder {
         return UnsafeRawBufferPointer(data)
     }
 
-    /// A status of a later version is one that this version cannot act on.
+    /// Maps an unknown status from a newer version to `unsupported`.
     private static func status(_ raw: UInt32) -> ResponseStatus { ResponseStatus(rawValue: raw) ?? .unsupported }
 
     static func ttl(_ encoded: UInt64) -> UInt64? { encoded == 0 ? nil : encoded - 1 }
 
-    /// The structs a repeated field points at. protobuf-c leaves no nil among them.
+    /// Returns the elements of a repeated message field. protobuf-c never leaves a null pointer among them.
     static func elements<Struct>(
         _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Struct>?>?, _ count: Int
     ) -> some Collection<Struct> {

@@ -3,28 +3,27 @@ internal import CProtobufC
 internal import PeerCacheCore
 package import PeerCacheMembership
 
-/// Encodes single items of a `PeerFrame`.
+/// Encodes the individual items of a `PeerFrame`.
 ///
-/// A protobuf message is the concatenation of its fields, so a frame is built by appending items one after another, each encoded once and
-/// in place; no list of structs is kept. Every function calls `append(count, write)` exactly once: the caller makes room for `count` bytes
-/// at the end of the frame and calls `write` with their address.
+/// A protobuf message is the concatenation of its fields, so a connection builds a frame by encoding each item in place at its end. Every
+/// function calls `append(count, write)` exactly once. The caller must reserve `count` bytes and pass their address to `write`.
 package enum WireEncoder {
     package typealias Append = (_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) -> Void
 
-    /// Bytes before the first item: length (4, big endian), tag and value of the clock (9).
+    /// The size of the header: 4 bytes for the big-endian length, and 9 for the clock field's tag and value.
     package static let headerBytes = 13
 
     /// Writes the header of a finished frame.
     /// - Parameters:
-    ///   - header: room for ``headerBytes`` bytes at the frame's start.
-    ///   - frameBytes: size of the whole frame, header included.
+    ///   - header: The start of the frame, with room for ``headerBytes`` bytes.
+    ///   - frameBytes: The size of the whole frame, including the header.
     package static func writeHeader(into header: UnsafeMutableRawPointer, frameBytes: Int, hlc: UInt64) {
         header.storeBytes(of: UInt32(truncatingIfNeeded: frameBytes - 4).bigEndian, as: UInt32.self)
-        header.storeBytes(of: 0x09, toByteOffset: 4, as: UInt8.self)  // field 1, fixed64
+        header.storeBytes(of: 0x09, toByteOffset: 4, as: UInt8.self)  // Field 1, with wire type fixed64.
         header.storeBytes(of: hlc.littleEndian, toByteOffset: 5, as: UInt64.self)
     }
 
-    /// - Parameter hasLegacyTags: The receiver needs ``LegacyTags``.
+    /// - Parameter hasLegacyTags: Whether the receiver needs ``LegacyTags``.
     package static func request(_ request: WireRequest, hasLegacyTags: Bool = false, append: Append) {
         var message = empty(peercache__request__init)
         message.id = request.id
@@ -40,7 +39,7 @@ package enum WireEncoder {
         message.flags = request.flags.rawValue
         message.chunked = request.chunkedBytes
         message.lease = request.lease
-        // Peers of the release before this field read the lease there.
+        // Older peers that lack the `lease` field read the lease from `placement`.
         message.placement = request.lease == 0 ? request.placement : request.lease
         message.scheme = request.scheme
         message.trace = .init(request.trace)
@@ -54,7 +53,7 @@ package enum WireEncoder {
         pack(&message, field: 2, append)
     }
 
-    /// - Parameter hasLegacyTags: The receiver needs ``LegacyTags``.
+    /// - Parameter hasLegacyTags: Whether the receiver needs ``LegacyTags``.
     package static func response(_ response: WireResponse, hasLegacyTags: Bool = false, append: Append) {
         var message = empty(peercache__response__init)
         message.id = response.id
@@ -66,7 +65,7 @@ package enum WireEncoder {
         message.chunked = response.chunkedBytes
         message.message = .init(response.message)
         message.lease = response.lease
-        // As in a request.
+        // Older peers that lack the `lease` field read the lease from `placement`.
         message.placement = response.lease == 0 ? response.placement : response.lease
         message.near = response.near
         message.source_version = response.sourceVersion
@@ -103,7 +102,7 @@ package enum WireEncoder {
 
     package static func cancel(id: UInt64, append: Append) { varint(field: 8, id, append) }
 
-    /// Several in one frame add up.
+    /// Acknowledges received chunks. Multiple acknowledgements in one frame are added up.
     package static func taken(chunks: Int, append: Append) { varint(field: 10, UInt64(UInt32(clamping: chunks)), append) }
 
     package static func invalidation(_ invalidation: WireInvalidation, append: Append) {
@@ -119,13 +118,13 @@ package enum WireEncoder {
         pack(&message, field: 9, append)
     }
 
-    /// 0 means "none" on the wire, so that the usual entry without TTL costs no byte.
+    /// Encodes a time to live. Zero means that there is none, so the common case takes no bytes on the wire.
     static func encoded(_ ttlMilliseconds: UInt64?) -> UInt64 {
         guard let ttlMilliseconds else { return 0 }
         return ttlMilliseconds == .max ? .max : ttlMilliseconds + 1
     }
 
-    /// Appends a submessage as field `field` of the frame: tag, length, content.
+    /// Appends a submessage, with its tag and length, as the given field of the frame.
     static func pack<Message>(_ message: UnsafePointer<Message>, field: UInt8, _ append: Append) {
         let message = base(of: message)
         let count = protobuf_c_message_get_packed_size(message)
@@ -137,7 +136,7 @@ package enum WireEncoder {
         }
     }
 
-    /// What protobuf-c's functions take. Not a pointer to the property of that name: then Swift would take the others for unused, and leave them out.
+    /// Casts a message for protobuf-c. A pointer to its `base` property would let Swift optimize the other properties away as unused.
     static func base<Message>(of message: UnsafePointer<Message>) -> UnsafePointer<ProtobufCMessage> {
         UnsafeRawPointer(message).assumingMemoryBound(to: ProtobufCMessage.self)
     }
@@ -162,7 +161,7 @@ package enum WireEncoder {
     }
 }
 
-/// A message without fields, as the `init` function of its type makes it.
+/// Returns an empty message, created with its type's protobuf-c `init` function.
 @inline(__always)
 func empty<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> Message {
     withUnsafeTemporaryAllocation(of: Message.self, capacity: 1) { message in
@@ -172,7 +171,7 @@ func empty<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> M
 }
 
 extension ProtobufCBinaryData {
-    /// Points at the bytes without copying; protobuf-c does not write through the pointer while packing.
+    /// Wraps the bytes without copying them. This is safe because protobuf-c does not write through the pointer while packing.
     init(_ bytes: UnsafeRawBufferPointer) {
         self.init(len: bytes.count, data: UnsafeMutablePointer(mutating: bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)))
     }

@@ -74,7 +74,7 @@ extension WireEncoder {
 }
 
 extension WireDecoder {
-    /// Nil: a kind of a later version.
+    /// Decodes a gossip message. Returns `nil` for an unknown kind from a newer version.
     static func gossip(_ message: Peercache__Gossip) throws(WireError) -> GossipMessage? {
         let id = PeerID(high: message.id_high, low: message.id_low)
         guard message.n_members <= WireLimits.membersMax, message.n_words <= 2 * WireLimits.membersMax + 2 else { throw .tooManyItems }
@@ -87,7 +87,7 @@ extension WireDecoder {
         case 6: return .relay(sequence: message.sequence, target: id, claims: try claims(message))
         case 7: return .claims(placement: message.digest, try claims(message))
         case 8:
-            // A step of a later version is one that this version cannot take.
+            // Ignore an unknown step from a newer version.
             guard let step = message.step == 0 ? nil : UInt8(exactly: message.step - 1).flatMap(Accusation.Step.init(rawValue:)) else {
                 return nil
             }

@@ -3,13 +3,13 @@ internal import CProtobufC
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// The value of a request for keys, and of its answer.
+/// The payload of a `keys` request and of its response.
 package struct WireListing: Hashable, Sendable {
-    /// The first bucket that is wanted; in the answer the first that is not listed, ``BucketIndex/count`` at the end.
+    /// In a request, the first bucket to list. In a response, the first bucket that was not listed, or ``BucketIndex/count`` at the end.
     package var next: Int
-    /// Those that are wanted, whoever owns them; empty: those that the asked peer owns. In the answer those of which it may not have all.
+    /// In a request, the slots to list, or empty for those that the receiver owns. In a response, the slots that may be incomplete.
     package var slots: SlotSet
-    /// In an answer: as a ``WireKeys``.
+    /// The keys of a response, encoded as ``WireKeys``.
     package var keys: [UInt8]
 
     package init(next: Int, slots: SlotSet = SlotSet(), keys: [UInt8] = []) { (self.next, self.slots, self.keys) = (next, slots, keys) }
@@ -30,9 +30,8 @@ package struct WireListing: Hashable, Sendable {
 }
 
 extension ByteStore {
-    /// Builds the answer to a request for a cache's keys, starting at the bucket `first`.
-    ///
-    /// - Parameter incomplete: The slots that may have keys which this store lacks. The answer names those among the listed slots.
+    /// Builds the response to a request for a cache's keys, starting at the bucket `first`.
+    /// - Parameter incomplete: The slots that may have keys which this store lacks. The response reports those that it covers.
     package func keys(
         of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, incomplete: SlotSet = SlotSet()
     ) -> WireListing {

@@ -1,16 +1,15 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// The keys of a `getMany`, the value of its request: of each key its length in two bytes, lowest first, and its bytes.
+/// A list of keys, such as the payload of a `getMany` request. Each key is preceded by its length as two little-endian bytes.
 package struct WireKeys: Sequence {
-    /// Of a key's length.
     package static let lengthBytes = 2
 
     private let bytes: UnsafeRawBufferPointer
     package let count: Int
     package var underestimatedCount: Int { count }
 
-    /// Nil: the lengths do not fit the bytes, a key is too long, or there are too many. O(keys).
+    /// Validates the list in linear time. Returns `nil` if it is truncated, a key is too long, or there are too many keys.
     package init?(_ bytes: UnsafeRawBufferPointer, countMax: Int = WireLimits.keysMax) {
         self.bytes = bytes
         var position = 0, count = 0
@@ -21,7 +20,7 @@ package struct WireKeys: Sequence {
         self.count = count
     }
 
-    /// Appends a key of at most ``WireLimits/keyBytesMax`` bytes to such a value.
+    /// Appends a key of at most ``WireLimits/keyBytesMax`` bytes to an encoded list.
     package static func append(_ key: UnsafeRawBufferPointer, to bytes: inout [UInt8]) {
         bytes.append(UInt8(truncatingIfNeeded: key.count))
         bytes.append(UInt8(truncatingIfNeeded: key.count >> 8))
@@ -46,8 +45,8 @@ package struct WireKeys: Sequence {
     }
 }
 
-/// Keys and their new values, the value of a `setMany`: of each the key as in ``WireKeys``, the length of the value in four bytes, lowest first, and its
-/// bytes. What cannot be read ends the sequence.
+/// The payload of a `setMany` request. Each pair is a key as in ``WireKeys``, the value's length as four little-endian bytes, and the
+/// value. Iteration stops at the first malformed pair.
 package struct WirePairs: Sequence, IteratorProtocol {
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
@@ -69,9 +68,9 @@ package struct WirePairs: Sequence, IteratorProtocol {
     }
 }
 
-/// What the answer to a `getMany` says of one key. A key of which it says nothing is to be asked for alone.
+/// The result for one key in a `getMany` response. The caller requests keys that have no item individually.
 package struct WireItem: Hashable, Sendable {
-    /// What a near copy needs to know of its value.
+    /// The metadata that a near-cache entry needs.
     package struct Life: Hashable, Sendable {
         package var stamp: Stamp
         package var ttlMilliseconds: UInt64?
@@ -83,25 +82,25 @@ package struct WireItem: Hashable, Sendable {
         }
     }
 
-    /// Of the request's keys.
+    /// The key's position in the request.
     package let index: Int
-    /// Where in the answer's value; nil: the key has none.
+    /// The value's range within the response's payload, or `nil` if the key has no value.
     package let value: Range<Int>?
     package let life: Life?
-    /// The owner holds nothing and has no loader; the caller may have one.
+    /// Whether the owner has neither a value nor a loader. The caller may be able to load the key itself.
     package var isUnloaded = false
 }
 
-/// The items of a `getMany`, the value of its answer, in any order. Each begins with the key's index (2 bytes), a ``Kind`` (2) and the
-/// length of the value (4). Then come time to live (8), clock (8) and origin (4), when near copies are kept, and the value. If such a value
-/// has tags, their length (2) and their bytes come before it. All numbers have their lowest byte first.
+/// The payload of a `getMany` response, whose items can be in any order. Each begins with the key's index (2 bytes), a ``Kind`` (2) and the
+/// value's length (4). For the near cache, the time to live (8), clock (8) and origin (4) follow, and then any tags, preceded by their
+/// length (2). The value comes last. All numbers are little-endian.
 package struct WireItems: Sequence, IteratorProtocol {
     private enum Kind: UInt16 { case absent = 0, value = 1, valueWithLife = 2, unloaded = 3, valueWithTags = 4 }
 
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
 
-    /// - Parameter bytes: an answer's value. What cannot be read ends the sequence: the keys left over are asked for alone.
+    /// - Parameter bytes: The payload. Iteration stops at the first malformed item, and the remaining keys are requested individually.
     package init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     package mutating func next() -> WireItem? {
@@ -137,7 +136,7 @@ package struct WireItems: Sequence, IteratorProtocol {
     /// Appends the item of a key that has no value.
     package static func append(absent index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .absent, 0)) }
 
-    /// Appends the item of a key that is not held, in a cache without a loader.
+    /// Appends the item for a miss in a cache that has no loader.
     package static func append(unloaded index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .unloaded, 0)) }
 
     package static func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ life: WireItem.Life?, to bytes: inout [UInt8]) {

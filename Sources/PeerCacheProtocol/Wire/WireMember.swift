@@ -4,7 +4,7 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 
 extension Peercache__Member {
-    /// Creates the message for a claim, with its strings in the arena. A claim without a record leaves the record's fields empty.
+    /// Encodes a membership claim, storing its strings in the arena. If the claim has no record, the record's fields stay empty.
     init(_ claim: MemberClaim, in arena: BumpArena) {
         self = empty(peercache__member__init)
         (id_high, id_low) = (claim.id.high, claim.id.low)
@@ -27,7 +27,7 @@ extension Peercache__Member {
 }
 
 extension Member {
-    /// Checks ranges, lengths and UTF-8, which protobuf-c does not.
+    /// Decodes a member. This validates ranges, lengths and UTF-8, because protobuf-c does not.
     init(_ message: Peercache__Member) throws(WireError) {
         guard let status = UInt8(exactly: message.status).flatMap(MemberStatus.init(rawValue:)),
             let port = UInt16(exactly: message.port), let weight = UInt16(exactly: message.weight), weight <= 1000,
@@ -50,7 +50,7 @@ extension Member {
         record.versionHigh = versionHigh
         record.hlc = message.hlc
         record.started = message.started
-        // A cause of a later version is still a death.
+        // An unknown cause from a newer version still means that the member is dead.
         let cause = status == .dead ? message.cause.checkedDecrement.flatMap(DeathCause.init(rawValue:)) ?? .silent : nil
         self.init(record, status: status, cause: cause, since: message.since)
     }
@@ -62,7 +62,7 @@ extension Member {
 }
 
 extension MemberClaim {
-    /// A host is what tells a record from none.
+    /// Decodes a membership claim. It includes a full record only if the host is set.
     init(_ message: Peercache__Member) throws(WireError) {
         if message.host.len > 0 {
             self.init(try Member(message), accuser: message.accuser, withRecord: true)
@@ -80,7 +80,7 @@ extension MemberClaim {
 }
 
 extension UInt32 {
-    /// One less as a byte; nil for 0 and for what does not fit.
+    /// The value minus one, or `nil` if that does not fit in a byte.
     fileprivate var checkedDecrement: UInt8? { self == 0 ? nil : UInt8(exactly: self - 1) }
 }
 

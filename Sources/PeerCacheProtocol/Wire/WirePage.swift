@@ -3,34 +3,33 @@ internal import CProtobufC
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// An entry of a page, with pointers that live during a call.
+/// An entry of a transfer batch. Its pointers are valid only during the call that receives it.
 package struct WireEntry {
     package enum Kind: UInt32, Sendable {
         case value = 0
         case tombstone = 1
-        /// Too long for the page: to be asked for by itself.
+        /// The value is too large for the batch, and must be fetched individually.
         case deferred = 2
     }
-    /// Of its cache, in ``PageReader/caches``.
+    /// The index of the entry's cache in ``PageReader/caches``.
     package var cache: Int
     package var key: UnsafeRawBufferPointer
     package var value: UnsafeRawBufferPointer
     package var tags = ValueTags.empty
     package var stamp: Stamp
-    /// From the stamp; nil: it does not expire.
+    /// The time to live, measured from the stamp, or `nil` if the entry does not expire.
     package var ttlMilliseconds: UInt64?
     package var kind: Kind
 }
 
-/// Which buckets a peer wants to have.
+/// A request for a transfer batch of some slots.
 package struct PullRequest: Hashable, Sendable {
-    /// Most slots of one request.
     package static let slotsMax = 64
 
     package var slots: [Slot]
-    /// Where to begin in the first slot, 0...7.
+    /// The bucket at which to start in the first slot, from 0 to 7.
     package var bucket: Int
-    /// Nothing behind that bucket.
+    /// Whether only that one bucket is requested.
     package var isBucketOnly: Bool
 
     package init(slots: [Slot], bucket: Int, isBucketOnly: Bool = false) {
@@ -40,12 +39,13 @@ package struct PullRequest: Hashable, Sendable {
     }
 }
 
-/// Builds the answer to a pull: whole buckets, until the page is full.
+/// Builds the transfer batch for a `PullRequest` by adding whole buckets until the batch is full.
 package struct PageBuilder: ~Copyable {
-    /// A page takes no further bucket when it has so many bytes or entries; within a bucket values are deferred from then on.
+    /// A batch accepts no more buckets once it has this many bytes or entries. If the byte target is reached within a bucket, that bucket's
+    /// remaining values are deferred.
     package static let bytesTarget = 64 * 1024
     package static let entriesTarget = 1_000
-    /// Longer values are deferred.
+    /// Larger values are deferred.
     package static let valueBytesMax = 16 * 1024
 
     private(set) var bytes: [UInt8] = []
@@ -62,13 +62,13 @@ package struct PageBuilder: ~Copyable {
 
     package var isFull: Bool { bytes.count >= Self.bytesTarget || entryCount >= Self.entriesTarget }
 
-    /// Bytes of a value that still go into the page.
+    /// The size of the largest value that the batch still accepts.
     package var valueBytesMax: Int {
         bytes.count + entryBytes >= Self.bytesTarget ? 0 : Self.valueBytesMax
     }
 
-    /// Adds an entry of the bucket at hand. `name` is called once for each cache.
-    /// - Parameter content: the tags and the value behind them; nil: too long for the page.
+    /// Adds an entry to the current bucket. `name` is called once for each cache.
+    /// - Parameter content: The tags followed by the value, or `nil` if the value is too large for the batch.
     package mutating func add(
         _ cache: CacheIndex, _ key: UnsafeRawBufferPointer, _ content: UnsafeRawBufferPointer?, _ info: EntryInfo, name: () -> [UInt8]
     ) {
@@ -103,8 +103,8 @@ package struct PageBuilder: ~Copyable {
         return entry
     }
 
-    /// Ends the bucket at hand. One that holds nothing and never dropped anything is left out.
-    /// - Parameter gathered: the floors of caches that are being gathered.
+    /// Ends the current bucket. It is omitted if it has neither entries nor an eviction watermark.
+    /// - Parameter gathered: The separate watermarks of caches that this peer is still fetching.
     package mutating func end(
         _ bucket: BucketIndex, floor: Stamp, gathered: [(cache: CacheIndex, floor: Stamp)] = [], name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
@@ -123,13 +123,13 @@ package struct PageBuilder: ~Copyable {
         arena.reset(cap: .max)
     }
 
-    /// The page as the value of an answer.
+    /// Returns the encoded batch.
     /// - Parameters:
-    ///   - slots: finished ones.
-    ///   - next: bucket of the first unfinished one.
+    ///   - slots: The number of finished slots.
+    ///   - next: The bucket at which the first unfinished slot continues.
     ///   - watermarks: The caches' own watermarks, which limit those of the buckets.
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], floor: Stamp)] = []) -> [UInt8] {
-        // The names and numbers are a message of their own: concatenated with the buckets they are the page.
+        // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PageWriter.packed(peercache__page__init) { [names] page, arena in
             (page.slots, page.next) = (UInt32(slots), UInt32(next))
             (page.n_caches, page.caches) = arena.repeated(names.map { arena.data($0) })
@@ -145,7 +145,7 @@ extension [UInt8] {
     }
 
     mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
-        if count == 0 { return }  // Writing the length of the storage that all empty arrays share counts as a race.
+        if count == 0 { return }  // All empty arrays share their storage, so setting its count would be reported as a data race.
         self += [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
             if let base = buffer.baseAddress { write(UnsafeMutableRawPointer(base)) }
             initialized = count
@@ -154,7 +154,8 @@ extension [UInt8] {
 }
 
 extension EntryInfo {
-    /// Time to live from the stamp on, in milliseconds: ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)`` with it gives the same expiry.
+    /// The time to live from the stamp, in milliseconds. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)`` gives the
+    /// same expiry.
     package var ttlMilliseconds: UInt64? {
         guard let expiry else { return nil }
         let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))
@@ -163,10 +164,10 @@ extension EntryInfo {
     }
 }
 
-/// On the wire an absence is a removal with one byte as its value. Peers of before take it for a removal, and ask their loader.
+/// Encodes a cached absence as a removal with a one-byte payload. Older peers treat it as a plain removal, and run their loader.
 package enum WireAbsence {
     package static let value: [UInt8] = [1]
 
-    /// - Parameter value: of a removal.
+    /// Whether a removal with this payload is a cached absence.
     package static func isMeant(by value: UnsafeRawBufferPointer) -> Bool { value.count == 1 }
 }

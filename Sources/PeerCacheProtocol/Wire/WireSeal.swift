@@ -39,7 +39,7 @@ extension PageWriter {
 }
 
 extension PageReader {
-    /// Lists of one message.
+    /// The maximum number of voter lists per message.
     private static let listsMax = 4_096
 
     package static func seal(_ bytes: UnsafeRawBufferPointer, placement: UInt64) throws(WireError) -> (Seal, QuorumScheme) {
@@ -53,7 +53,7 @@ extension PageReader {
         }
     }
 
-    /// As ``claimAnswer(_:floor:tags:)``.
+    /// Decodes the response to a seal. The closures are called as in ``claimAnswer(_:floor:tags:)``.
     package static func sealAnswer(
         _ bytes: UnsafeRawBufferPointer, floor: (UnsafeRawBufferPointer, Stamp) -> Void, tags: ([TagRemoval]) -> Void = { _ in }
     ) throws(WireError) -> SealAnswer {
@@ -82,7 +82,7 @@ extension PageReader {
             }
             let voters = stride(from: 0, to: raw.n_voters, by: 2).map { PeerID(high: raw.voters[$0], low: raw.voters[$0 + 1]) }
             let voted = Array(UnsafeBufferPointer(start: raw.voted, count: raw.n_voted))
-            // Twice would count as two.
+            // A duplicate would be counted twice toward a quorum.
             guard Set(voters).count == voters.count, Set(voted).count == voted.count else { throw .undecodable }
             let slots = try all(raw.slots, raw.n_slots) { Slot(index: $0) }
             let list = VoterList(

@@ -2,7 +2,7 @@ internal import CPeerWire
 internal import CProtobufC
 package import PeerCacheStore
 
-/// The value of a `removeTags` request.
+/// The payload of a `removeTags` request.
 package struct WireTagRemovals: Hashable, Sendable {
     /// The maximum number of records in one request. It keeps the request within one frame, so it stays in order with other requests.
     package static let countMax = 4096

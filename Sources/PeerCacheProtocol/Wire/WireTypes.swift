@@ -1,80 +1,82 @@
 package import PeerCacheCore
 package import PeerCacheMembership
 
-/// What a request asks for. Numbers are on the wire: added, never changed. `Working.md, "A request between peers"` lists the files that a
-/// new one touches.
+/// The operation that a request asks for. The raw values are sent on the wire, so they can be added but never changed.
+/// `Working.md, "A request between peers"` lists the files to change for a new kind.
 package enum RequestKind: UInt32, Sendable {
-    /// The value of one key: held, or loaded by the owner.
+    /// Reads one key. The owner loads it on a miss.
     case get = 1
-    /// Values of many keys of one owner; the value is a ``WireKeys``, the answer's value a ``WireItems``, without large values.
+    /// Reads several keys from one owner. The payload is a ``WireKeys``, and the response is a ``WireItems`` that omits large values.
     case getMany = 2
-    /// Store a value; the owner mints the stamp.
+    /// Stores a value. The owner mints the stamp.
     case set = 3
-    /// Remove a key; the owner mints the stamp.
+    /// Removes a key. The owner mints the stamp.
     case remove = 4
-    /// A copy from the owner: value or tombstone with its stamp.
+    /// Replicates a value or tombstone from the owner, with its stamp.
     case apply = 5
-    /// Changes nothing. The answer brings the peer's clock, for the first round of `removeAll`, and says up to which clock its writes have
-    /// copies, for the caller's journal. Also asked of a peer that has been silent: any answer shows that it is alive.
+    /// Returns the peer's clock, for the first round of `removeAll`, and its replication progress, for the caller's journal. It has no side
+    /// effects, so it also serves as a probe for an unresponsive peer.
     case readClock = 6
-    /// Second round of `removeAll`: raise the floor of the cache to the stamp. With `tags`, it is the `removeTags` of commit a5176cb.
+    /// Raises a cache's watermark to the stamp, as the second round of `removeAll`. With `tags`, it is the `removeTags` of commit a5176cb.
     case clearCache = 7
-    /// What the peer holds for a key, without value and without loading.
+    /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// The sender owns or gains slots under `placement`, or has lost them; the value is a `Claim`, the answer's value a `ClaimAnswer`.
+    /// Asks for a report on slots that the sender owns, gains or has lost under `placement`. It sends a `Claim` and gets a `ClaimAnswer`.
     case claim = 9
-    /// What is held of some slots; the value is a `Pull`, the answer's value a `Page`.
+    /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `Page`.
     case pull = 10
-    /// Which buckets differ; the value is a `Compare`, the answer's value `Differences`.
+    /// Asks which buckets differ. The payload is a `Compare`, and the response is a `Compare` that lists only the differing buckets.
     case compare = 11
-    /// Strict caches: leave the placements of before; the value is a `Seal`, the answer's value a `SealAnswer`.
+    /// Asks a voter of strict caches to leave all earlier placements. The payload is a `Seal`, and the response is a `SealAnswer`.
     case seal = 12
-    /// Strict caches: what a voter knows of a key under `placement`.
+    /// Reads a key of a strict cache from one voter under `placement`.
     case read = 13
-    /// Strict caches: take the content in with its stamp, and count as a voter under `placement`.
+    /// Stores a stamped write of a strict cache at one voter. Its acknowledgement counts as a vote under `placement`.
     case store = 14
-    /// A caller that holds the lease to load a key says what it loaded. The stamp is that of the value it was told.
+    /// Returns a load's result from the caller that holds its lease. The stamp is that of the old value which came with the lease.
     case fill = 21
-    /// Remove a key if what is held is older than the stamp: its former owner had acknowledged that and may have died before it had a copy.
+    /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that a former owner acknowledged, but may not have
+    /// replicated before it died.
     case removeOlder = 20
-    /// What the owner of a key holds, with the key's guard. Loads nothing.
+    /// Reads a key's entry and latest known stamp from its owner, without loading it.
     case look = 24
-    /// As `set`, or `remove` with the flag `tombstone`, but only if the key's guard is still the one that `look` told.
+    /// Like `set`, or `remove` with the `tombstone` flag, but only if the key's latest known stamp is still the one that `look` returned.
     case change = 25
-    /// Keys of a cache; the value is a ``WireListing``, and so is that of the answer.
+    /// Lists a cache's keys. The request and the response both carry a ``WireListing``.
     case keys = 26
-    /// The sender has these caches; the value is a ``WireCaches``. Whoever does not know them keeps and serves their values from now on.
+    /// Announces the sender's caches in a ``WireCaches``. A receiver that has not registered them starts storing and serving their values.
     case introduce = 28
-    /// How the peer is, for admin pages: the answer's value is JSON for people, which peers do not act on.
+    /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
-    /// Another region has written the key: remove it, unless the held value has the digest `digest`; 0: it was removed there. With a guard nothing is
-    /// removed: if the key still has that guard it gets the value, or without one the answer says whether it may.
+    /// Removes a key that another region has written, unless its value matches `digest`, which is zero for a removal. With `guardStamp`, it
+    /// instead stores the value if the latest known stamp is unchanged, or, without a value, reports whether one would be stored.
     case outdate = 31
-    /// What is held of some buckets may be outdated by writes in another region. The value is a ``BucketSet``.
+    /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
     case outdateBuckets = 32
-    /// The sender leaves, and another region is still to be told to drop what it has of some buckets. The value is a ``BucketSet``; `cache` is the region.
+    /// Hands off a leaving peer's unsent bucket invalidations. The payload is a ``BucketSet``, and `cache` names their target region.
     case owe = 33
 
-    /// Several `set` or, with the flag `tombstone`, `remove`. The value is a sequence of ``WirePairs``; the answer's value has a byte for each, 1 if it is to be
-    /// sent alone, and its stamp is that of the first write.
+    /// Sets several keys, or removes them with the `tombstone` flag. The payload is a ``WirePairs``. The response has the first write's
+    /// stamp, and one byte per key, which is 1 if that key must be retried individually.
     case setMany = 34
-    /// The sender has the value of this name that every instance has, with this stamp. The answer brings a newer one, or comes when the receiver has it, too.
+    /// Compares the sender's stamp of an `Everywhere` value. The receiver returns a newer value, or responds once it has caught up.
     case everywhere = 35
-    /// Renews the sender's ``OwnershipLease``. The receiver refuses with `notOwner` if it has declared the sender dead.
+    /// Renews the sender's ``OwnershipLease``. The receiver responds with `notOwner` if it has declared the sender dead.
     case renewLease = 50
-    /// Tells a replica which keys the owner has served. The value is the hashes of a ``RecentReads/Notice``.
+    /// Notifies a replica of the keys that the owner has served. The payload is the hashes of a ``RecentReads/Notice``.
     case noteReads = 51
-    /// Removes the values that have one of some tags. The value is a ``WireTagRemovals``.
+    /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
-    /// Locks and reads keys for the transaction `turn`; with the turn 0 it only reads them. The value is a ``WireKeys``, `ttlMilliseconds` is how long
-    /// the caller waits, and the flags are `value` and `readOnly`. The answer's value is a `LockReply` for a prefix of the keys.
+    /// Locks and reads keys for the transaction `turn`, or only reads them if `turn` is zero. The payload is a ``WireKeys``,
+    /// `ttlMilliseconds` is the caller's timeout, and the flags are `value` and `readOnly`. The response is a `LockReply` for a prefix of
+    /// the keys.
     case lock = 80
-    /// Releases the locks of the transaction `turn`. The value is a ``WireKeys``.
+    /// Releases the locks of the transaction `turn`. The payload is a ``WireKeys``.
     case unlock = 81
-    /// Answers `overtaken` if one of the ``WireKeys`` is locked for writing, or has been written since `guardStamp`.
+    /// Responds with `overtaken` if one of the ``WireKeys`` is locked for writing, or has been written since `guardStamp`.
     case validate = 82
 
-    /// The request's value is one of the application's.
+    /// Whether the request's payload is an application value.
     package var bringsValue: Bool {
         switch self {
         case .set, .apply, .store, .fill, .change: true
@@ -83,136 +85,134 @@ package enum RequestKind: UInt32, Sendable {
     }
 }
 
-/// Bits of `Request.flags`.
+/// The bits of `Request.flags`. Their meaning depends on the kind of request.
 package struct RequestFlags: OptionSet, Sendable {
     package let rawValue: UInt32
     package init(rawValue: UInt32) { self.rawValue = rawValue }
 
-    /// No bit. Cheaper than the literal `[]`, which calls an unspecialised initialiser at every use.
+    /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
     package static var none: RequestFlags { RequestFlags(rawValue: 0) }
-    /// The owner does not answer: a holder answers what it holds and never loads.
+    /// The owner is unresponsive, so a replica serves the read from its store and never loads.
     package static let fallback = RequestFlags(rawValue: 1)
-    /// `apply`: the content is a tombstone.
+    /// The write is a removal.
     package static let tombstone = RequestFlags(rawValue: 2)
-    /// `apply`: the content came from a loader and competes for admission.
+    /// For `apply`, the value came from a loader and is subject to the admission policy.
     package static let fill = RequestFlags(rawValue: 4)
-    /// With `fallback`: the asker gathers the slot, so whatever is held is of use, and so is the stamp of what was dropped or removed. `pull`:
-    /// for fast caches; slots that are held for strict ones alone are not held.
+    /// With `fallback`, the sender is fetching the slot and wants any entry, or the stamp of a dropped or removed one. For `pull`, the
+    /// transfer is for primary-backup caches, so slots that are stored only for strict caches count as absent.
     package static let gathering = RequestFlags(rawValue: 8)
-    /// `read`: the value itself is wanted.
+    /// For `read` and `lock`, the response should include the value.
     package static let value = RequestFlags(rawValue: 16)
-    /// `get`, `getMany`, `set`: the caller keeps a near copy, if it will be told of changes.
+    /// For `get`, `getMany` and `set`, the caller wants to keep a near-cache entry, provided that it will receive invalidations.
     package static let near = RequestFlags(rawValue: 1 << 16)
-    /// With `value`: only if it fits the answer's frame. A large one is asked for by itself when it is known who has the newest.
+    /// Include the value only if it fits in the response's frame. A larger one is fetched separately, once the newest replica is known.
     package static let small = RequestFlags(rawValue: 1 << 17)
-    /// `pull`, and `get` with `fallback`: the asker also wants values that are over their time to live, and holds them as long as the answering
-    /// peer does.
+    /// For `pull`, and for `get` with `fallback`, include expired values. The sender keeps them for as long as the receiver does.
     package static let expired = RequestFlags(rawValue: 1 << 18)
-    /// `get` in strict caches, without an answer: the caller has read the value with this stamp, and it is time to load it again.
+    /// Makes a `get` in a strict cache a one-way request to refresh the value with this stamp, which the caller has just read.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
-    /// `get`: if the key has to be loaded, the caller can do that: the answer may be `load`.
+    /// For `get`, the caller can load the key itself, so the response may be `load`.
     package static let loads = RequestFlags(rawValue: 1 << 20)
-    /// `fill`: the value is for those who wait. With `failed`: there is one, and it is too long to be sent.
+    /// For `fill`, pass the value to the waiters without storing it. With `failed`, a value was loaded but is too large to send.
     package static let unstored = RequestFlags(rawValue: 1 << 21)
-    /// `fill`: the loader threw, and the value describes the error; with `tombstone`: the caller has given up.
+    /// For `fill`, the loader threw and the payload describes the error. With `tombstone`, the caller has abandoned the load.
     package static let failed = RequestFlags(rawValue: 1 << 22)
-    /// `change`: the value ends when the one that it replaces would have.
+    /// For `change`, the new value keeps the expiry of the old one.
     package static let sameEnd = RequestFlags(rawValue: 1 << 24)
-    /// `look`: the caller was overtaken, and waits until it may change the key next. `change`: it does not want to any more, and nothing is
-    /// written.
+    /// For `look`, the caller lost a conflict and waits for the key's update lock. For `change`, it releases the lock without writing.
     package static let turn = RequestFlags(rawValue: 1 << 25)
-    /// `read`, `get` and `look`: the caller also wants the value's tags. Only peers of commit a5176cb need it, because later ones always send them.
+    /// For `read`, `get` and `look`, include the value's tags. Only peers of commit a5176cb need this, because newer ones always do.
     package static let tags = RequestFlags(rawValue: 1 << 26)
-    /// `get`: as `loads`, but only if the owner has no loader.
+    /// Like `loads`, but applies only if the owner has no loader.
     package static let mayLoad = RequestFlags(rawValue: 1 << 27)
-    /// `change`: the value gets the tags of the one that it replaces.
+    /// For `change`, the new value keeps the tags of the old one.
     package static let sameTags = RequestFlags(rawValue: 1 << 28)
-    /// `clearCache`: another region asks for it, and tells its other regions itself.
+    /// For `clearCache`, the request comes from another region, which notifies the remaining regions itself.
     package static let elsewhere = RequestFlags(rawValue: 1 << 29)
-    /// `look`: no change follows, so the caller waits for no turn. An owner of an earlier version may give it one all the same.
+    /// For `look`, no write follows, so the caller does not wait for the update lock. An older owner may still grant it one.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
-    /// Every bit this version knows.
+    /// All flags that this version knows.
     package static let all: RequestFlags = [
         .fallback, .tombstone, .fill, .gathering, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
         .sameEnd, .turn, .tags, .mayLoad, .sameTags, .elsewhere, .readOnly,
     ]
 }
 
-/// How a request ended. Numbers are on the wire: added, never changed.
+/// The outcome of a request. The raw values are sent on the wire, so they can be added but never changed.
 package enum ResponseStatus: UInt32, Sendable {
-    /// A value, or: stored.
+    /// The value was found, or the write was stored.
     case ok = 1
-    /// The key has no value: the loader says that it does not exist, or nothing is held and nothing can load.
+    /// The key has no value. Either the loader found none, or the key is not cached and cannot be loaded.
     case absent = 2
-    /// The receiver is not the owner in its own placement, whose digest is `placement`, or with the same digest not yet.
+    /// The receiver is not the owner under its own `placement`. If the digests are equal, it does not serve the slot yet.
     case notOwner = 3
     /// The owner has no loader for this cache.
     case noLoader = 4
-    /// The owner's loader threw; `message` describes the error.
+    /// The owner's loader threw an error, which `message` describes.
     case loadFailed = 5
     case overloaded = 6
-    /// Key type, value type or codec differ under one cache name.
+    /// The two peers use different key types, value types or codecs for this cache.
     case incompatible = 7
-    /// A kind this version does not know.
+    /// The receiver does not know this kind of request.
     case unsupported = 8
-    // 9 and 11 meant something to earlier versions.
+    // Do not reuse 9 and 11, which older versions send.
     case valueTooLarge = 10
-    /// `apply`: something newer is held, or only a floor stands against it.
+    /// For `apply`, `superseded` means that a newer entry is stored, and `forgotten` that only the eviction watermark covers the write.
     case superseded = 12
     case forgotten = 13
-    /// `apply`: the slot is not held here.
+    /// For `apply`, the receiver does not store the slot.
     case notHolder = 14
     case clockSkew = 15
     case shuttingDown = 16
     /// The deadline passed at the receiver.
     case timedOut = 17
     case malformed = 18
-    /// `read` and `store`: the receiver does not vote on the slot yet.
+    /// For `read` and `store`, the receiver is not voting on the slot yet.
     case abstained = 19
-    /// `read`: a value is held, and not sent; or a tombstone, or an entry that has expired.
+    /// For `read`, `held` means that the value exists but was not sent, and `removed` that the entry is a tombstone or has expired.
     case held = 20
     case removed = 21
-    /// `set` and `remove`: its turn came after its deadline, so it was not done. Whoever still waits asks again.
+    /// The `set` or `remove` was not applied, because its deadline had passed. A caller that is still waiting retries.
     case tooLate = 22
-    /// `get` with `loads`: the caller is to load the key under the `lease`, and to say so with `fill`. The value is the one that is replaced, if there is
-    /// a time to live.
+    /// The caller of a `get` with `loads` should load the key under `lease`, and send the result in a `fill`. If the response has a time to
+    /// live, it carries the old value.
     case load = 23
-    /// `change`: the key has another guard by now, so nothing was done.
+    /// The `change` was not applied, because the key's latest known stamp has changed.
     case overtaken = 24
 }
 
-/// Sizes that both sides must agree on, checked before anything is allocated.
+/// The limits that both ends of a connection must agree on. Sizes are checked before any memory is allocated.
 package enum WireLimits {
-    /// Payload of one frame.
+    /// The maximum size of a frame's payload.
     package static let frameBytesMax = 320 * 1024
-    /// A value above this travels in chunks of this size.
+    /// Larger values are sent in chunks of this size.
     package static let chunkBytes = 256 * 1024
     package static let keyBytesMax = 1024
-    /// A peer that says nothing for so long is waited for no more, whatever the deadline.
+    /// Callers stop waiting for a peer that has been unresponsive for this long, even if their deadline is later.
     package static let silentMilliseconds: UInt64 = 2_500
     package static let cacheNameBytesMax = 128
     package static let messageBytesMax = 1024
-    /// Of a trace; what is longer is left out, and ignored.
+    /// A larger trace context is omitted by the sender and ignored by the receiver.
     package static let traceBytesMax = 1024
-    /// Items of one repeated field.
+    /// The maximum number of items in a repeated field.
     package static let itemsMax = 4096
-    /// Keys of one `getMany`.
+    /// The maximum number of keys in a `getMany` request.
     package static let keysMax = 1024
     package static let membersMax = 4096
-    /// Upper bound of the value limit that can be configured.
+    /// The upper bound for the configurable value size limit.
     package static let valueBytesCeiling = 64 * 1024 * 1024
-    /// A frame whose items have reached this size is closed and the next item begins a new one.
+    /// Once a frame reaches this size, the next item starts a new frame.
     package static let frameBytesTarget = 64 * 1024
-    /// As ``frameBytesTarget``, for small items: a receiver refuses frames of more than ``itemsMax``, and of such that decode into too much.
+    /// Like ``frameBytesTarget``, but counts items. Receivers reject frames that exceed ``itemsMax`` or need too much memory to decode.
     package static let frameItemsTarget = 1024
 }
 
-/// Why a key had no value. Numbers are on the wire: added, never changed.
+/// The reason for a miss. The raw values are sent on the wire, so they can be added but never changed.
 package enum WireMiss: UInt32, Sendable, CaseIterable {
     case neverHeld = 1, expired, evicted, removed, removedByTag, undecodable, ownerLost
 }
 
-/// A request as it is on the wire. The pointers are borrowed: valid during the call that got the value, never stored.
+/// A request in its wire form. Its pointers are valid only during the call that receives it, and must not be stored.
 package struct WireRequest {
     package var id: UInt64 = 0
     package var kind: RequestKind
@@ -221,45 +221,46 @@ package struct WireRequest {
     package var type: UInt32 = 0
     package var key = UnsafeRawBufferPointer(start: nil, count: 0)
     package var value = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// Nil: the entry does not expire.
+    /// The time to live, or `nil` if the entry does not expire.
     package var ttlMilliseconds: UInt64?
-    /// Of `set`, `remove` and `change`: the caller's clock when it asked.
+    /// For `set`, `remove` and `change`, this is the caller's clock reading when it sent the request.
     package var stamp = Stamp.zero
     /// For `change`, `outdate` and `validate`, the stamp to compare with. For `set`, `remove` and `setMany`, the time at which the caller's
     /// last unanswered write began.
     package var guardStamp = Stamp.zero
     package var flags = RequestFlags.none
-    /// Bytes of the value that follows in chunks; 0: the value is here.
+    /// The size of a value that follows in chunks, or zero if the value is inline.
     package var chunkedBytes: UInt64 = 0
-    /// Digest of the sender's placement.
+    /// The digest of the sender's placement.
     package var placement: UInt64 = 0
-    /// Of `change`: the turn that `look` told. Peers of commit 923598c have it in this field.
+    /// For `change`, the update lock token from `look`. It shares the `placement` field, where peers of commit 923598c expect it.
     package var turn: UInt64 {
         get { placement }
         set { placement = newValue }
     }
-    /// Of `outdate`: digest of the value that may stay, in the same field.
+    /// For `outdate`, the digest of the value that may be kept. It shares the `placement` field.
     package var digest: UInt64 {
         get { placement }
         set { placement = newValue }
     }
-    /// Of `setMany`: shortens the time to live of each value, in the same field.
+    /// For `setMany`, the jitter that shortens each value's time to live. It shares the `placement` field.
     package var jitter: Jitter {
         get { Jitter(share: placement) }
         set { placement = newValue.share }
     }
-    /// Of `fill`: the lease to load that the caller has held.
+    /// For `fill`, the lease under which the caller loaded the key.
     package var lease: UInt64 = 0
-    /// N, R and W of a strict cache (``QuorumScheme/code``); 0: none.
+    /// The N, R and W of a strict cache (``QuorumScheme/code``), or zero for other caches.
     package var scheme: UInt32 = 0
-    /// What the caller's tracer hands on: names and values, each ended by a zero byte.
+    /// The caller's trace context, as a sequence of null-terminated names and values.
     package var trace = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// Of the value: see ``ValueTags/bytes``. Peers of commit 923598c set the flag `tombstone` with them, though there is a value.
+    /// The value's tags (``ValueTags/bytes``). Peers of commit 923598c set the `tombstone` flag with them, although there is a value.
     package var tags = UnsafeRawBufferPointer(start: nil, count: 0)
 
-    /// Until when its caller waits, by the caller's clock: milliseconds since 1970. The highest: for ever.
+    /// The time until which the caller waits, in milliseconds since 1970 by the caller's clock. `UInt64.max` means no limit.
     ///
-    /// For an owner that says nothing it waits less than its deadline, and soon writes elsewhere; only long values take their time.
+    /// This can be before the deadline, because callers soon abandon an unresponsive owner and write elsewhere, unless the value is
+    /// chunked.
     package var limitMilliseconds: UInt64 {
         guard deadlineMilliseconds > 0, stamp.clock > 0 else { return .max }
         let deadline = UInt64(deadlineMilliseconds)
@@ -272,7 +273,7 @@ package struct WireRequest {
     }
 }
 
-/// A response as it is on the wire. The pointers are borrowed like those of ``WireRequest``.
+/// A response in its wire form. Its pointers are borrowed, like those of ``WireRequest``.
 package struct WireResponse {
     package var id: UInt64
     package var status: ResponseStatus
@@ -282,28 +283,28 @@ package struct WireResponse {
     package var chunkedBytes: UInt64 = 0
     package var message = UnsafeRawBufferPointer(start: nil, count: 0)
     package var placement: UInt64 = 0
-    /// Number of the last invalidation before this answer; 0: no near copy may be kept.
+    /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
     package var near: UInt64 = 0
-    /// Of `look`: the caller's turn to change the key, if others have to wait for it. Peers of commit 923598c have it in this field.
+    /// For `look`, the caller's update lock token, if it has one. It shares the `near` field, where peers of commit 923598c expect it.
     package var turn: UInt64 {
         get { near }
         set { near = newValue }
     }
-    /// Of `outdate`: the key may have been written there, too. In the same field.
+    /// For `outdate`, whether the key may have been written in the receiver's region too. It shares the `near` field.
     package var isUnsure: Bool {
         get { near != 0 }
         set { near = newValue ? 1 : 0 }
     }
-    /// With the status `load`: the caller's lease to load the key.
+    /// For the status `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
-    /// All writes of the answering peer up to this clock have a copy.
+    /// The responding peer has replicated all its writes up to this clock reading.
     package var copiedThrough: UInt64 = 0
-    /// Why nothing was held when the request came. `get` may have loaded a value then. Of `inspect`, where nothing is held now: `ttlMilliseconds` is how
-    /// long ago it went, and the stamp that of its removal.
+    /// Why the key was not cached when the request arrived, even if `get` then loaded it. If `inspect` finds no value, `ttlMilliseconds` is
+    /// the time since the value was dropped, and `stamp` is that of its removal.
     package var miss: WireMiss?
-    /// Of what is held, in caches that have versions of their source.
+    /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0
-    /// Of the value, for requests with the flag `tags`.
+    /// The value's tags. Peers of commit a5176cb send them only if the request has the `tags` flag.
     package var tags = UnsafeRawBufferPointer(start: nil, count: 0)
 
     package init(id: UInt64, status: ResponseStatus) {
@@ -312,16 +313,16 @@ package struct WireResponse {
     }
 }
 
-/// The owner's word that near copies are outdated.
+/// An owner's notice that some near-cache entries are stale.
 package struct WireInvalidation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
-        /// Copies of the key with this hash, below the stamp.
+        /// The entry for the key with this hash is stale if it is older than the stamp.
         case key(hash: UInt64, below: Stamp)
-        /// All copies that the sender answered with.
+        /// All entries that came from the sender are stale.
         case everything
     }
     package var subject: Subject
-    /// Of this sender's invalidations to this receiver, without gaps.
+    /// The sequence number. Each sender numbers its invalidations to each receiver consecutively.
     package var number: UInt64
 
     package init(_ subject: Subject, number: UInt64) {
@@ -330,11 +331,11 @@ package struct WireInvalidation: Hashable, Sendable {
     }
 }
 
-/// The first frame of either side.
+/// The first message that each side of a connection sends.
 package struct WireHello: Sendable {
     package var record: MemberRecord
     package var settings: SettingsFingerprint
-    /// ``ClusterTime/weight(members:at:)``
+    /// The weight of the sender's time (``ClusterTime/weight(members:at:)``).
     package var clockWeight = 0
 
     package init(record: MemberRecord, settings: SettingsFingerprint) {
@@ -343,10 +344,10 @@ package struct WireHello: Sendable {
     }
 }
 
-/// What must be equal on all peers for keys to land on the same owner.
+/// The settings that must be equal on all peers, so that they agree on each key's owner.
 package struct SettingsFingerprint: Hashable, Sendable {
     package var hashKey: UInt64
-    /// Version of the rule that places slots (``Placement``): raised when its result changes.
+    /// The version of the ``Placement`` algorithm. Increase it whenever the algorithm's result changes.
     package var placementRule: UInt32 = 1
     package var slots = UInt32(Slot.count)
     package var bucketsPerSlot = UInt32(BucketIndex.perSlot)
@@ -354,15 +355,15 @@ package struct SettingsFingerprint: Hashable, Sendable {
     package init(hashKey: UInt64) { self.hashKey = hashKey }
 }
 
-/// One thing a frame carries.
+/// One item of a frame.
 package enum WireMessage {
     case hello(WireHello)
     case request(WireRequest)
-    /// A request of a kind this version does not know: to be answered `unsupported`.
+    /// A request of a kind that this version does not know. Respond to it with `unsupported`.
     case unknownRequest(id: UInt64)
     case response(WireResponse)
     case chunk(id: UInt64, isResponse: Bool, bytes: UnsafeRawBufferPointer)
-    /// The sender has taken in so many chunks.
+    /// The sender acknowledges this many chunks.
     case taken(chunks: Int)
     case cancel(id: UInt64)
     case invalidation(WireInvalidation)
@@ -370,11 +371,11 @@ package enum WireMessage {
     case goodbye(Goodbye)
 }
 
-/// Why a frame was refused. The connection that sent it is closed.
+/// The reason why a frame was rejected. The connection that carried it is closed.
 package enum WireError: Error, Hashable, Sendable {
     case frameTooLong, undecodable, tooManyItems, keyTooLong, nameTooLong, badMember, misplacedHello, badChunk
-    /// An observer said what only a peer may say.
+    /// An observer sent a message that only members may send.
     case forbidden
-    /// An encrypted frame that was changed, made up, repeated or left out on the way, or has a length that none has.
+    /// An encrypted frame was modified, forged, replayed or dropped in transit, or has an invalid length.
     case notAuthentic
 }
