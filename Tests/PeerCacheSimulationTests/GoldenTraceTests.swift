@@ -3,9 +3,10 @@ import PeerCacheSimulation
 import Testing
 import WireSamples
 
-/// The traces of 64 random scenarios, on every machine and compiler the same. A changed rule changes them: say why in the commit.
+/// Checks that 64 random scenarios produce the same traces on every machine and compiler. Changing a protocol rule changes the traces, so
+/// explain the reason in the commit message.
 ///
-/// `PEERCACHE_GOLDEN=write swift test --filter GoldenTraceTests` writes the file of hashes anew.
+/// To regenerate the file of hashes, run `PEERCACHE_GOLDEN=write swift test --filter GoldenTraceTests`.
 @Suite struct GoldenTraceTests {
     private static let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("GoldenTraces.swift")
 
@@ -15,7 +16,7 @@ import WireSamples
         return cluster.trace
     }
 
-    @Test func tracesAreThoseOfTheFile() throws {
+    @Test func tracesMatchGoldenFile() throws {
         let seeds = Seeds.chosen(1...64), traces = seeds.map(trace)
         if ProcessInfo.processInfo.environment["PEERCACHE_GOLDEN"] == "write", seeds.count == 64 {
             let lines = traces.map { "    0x" + String($0, radix: 16) + "," }

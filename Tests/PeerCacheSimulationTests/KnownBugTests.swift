@@ -3,7 +3,7 @@ import PeerCacheSimulation
 import Testing
 import WireSamples
 
-/// What went wrong in other gossip libraries, replayed.
+/// Replays failures that other gossip libraries have had.
 @Suite struct KnownBugTests {
     private static let second: Int64 = 1_000_000_000
     private let seed = Seeds.chosen(1...1)[0]
@@ -34,7 +34,7 @@ import WireSamples
         expectAgreement(cluster, within: 15, "one view after the partition")
     }
 
-    @Test("two members that advertise one address both stay, and keep what they store") func oneAddressForTwo() throws {
+    @Test("two members that advertise one address both stay, and keep what they store") func membersWithSameAddressBothStay() throws {
         let cluster = cluster(4)
         var refuted = 0, conflicts = 0
         cluster.onEvent = { _, event in
@@ -48,7 +48,7 @@ import WireSamples
         expectAgreement(cluster, within: 1, "one view")
     }
 
-    /// It declared the others dead as they did it: nobody is left who dials of his own accord but those who look after the dead.
+    /// The isolated peer and the others declare each other dead, so only the periodic dialing of dead members can reconnect them.
     @Test("whom nobody reached for some seconds is back within two", arguments: [3, 16]) func briefIsolationHeals(peers: Int) {
         let cluster = cluster(peers)
         for round in 0..<12 {
@@ -67,7 +67,7 @@ import WireSamples
         expectAgreement(cluster, within: 45, "one view after the partition")
     }
 
-    @Test("grafana/mimir#6187, grafana/loki#10172: re-used addresses do not merge two clusters") func addressesOfTwoClusters() {
+    @Test("grafana/mimir#6187, grafana/loki#10172: re-used addresses do not merge two clusters") func reusedAddressesDoNotMergeClusters() {
         let cluster = cluster(4)
         for seat in 6..<9 { cluster.apply(.startStranger(seat)) }
         cluster.advance(by: 20 * second)
@@ -79,7 +79,7 @@ import WireSamples
         expectAgreement(cluster, within: 60, "each cluster by itself")
     }
 
-    @Test("prometheus/alertmanager#2250: addresses that discovery dropped are not dialled for ever") func oldAddressesRest() {
+    @Test("prometheus/alertmanager#2250: addresses that discovery dropped are not dialled for ever") func droppedAddressesAreAbandoned() {
         let cluster = cluster(3)
         cluster.apply(.loseHost(2))
         cluster.advance(by: 4_500 * second)
@@ -90,7 +90,7 @@ import WireSamples
     }
 
     @Test("prometheus/alertmanager#1449, #1661: failed or stale discovery at start leaves no island", arguments: [0, 1, 2])
-    func discoveryFailsAtStart(kind: Int) {
+    func clusterFormsAfterDiscoveryFailsAtStart(kind: Int) {
         let states: [DiscoveryState] = [.failing, .stale, .empty]
         let cluster = SimulatedCluster(Scenario(peers: 5), seed: seed)
         cluster.apply(.discovery(nil, states[kind], for: 30 * second))
@@ -99,7 +99,7 @@ import WireSamples
         expectAgreement(cluster, within: 10, "one view when discovery answers right")
     }
 
-    @Test("cortexproject/cortex#2130, hashicorp/memberlist#157: the same name at another address is let in") func sameNameElsewhere() {
+    @Test("cortexproject/cortex#2130, hashicorp/memberlist#157: the same name at another address is let in") func reusedNameIsAccepted() {
         let cluster = cluster(4)
         cluster.apply(.loseHost(1))
         cluster.start(seat: 8, name: "peer-1")
@@ -108,7 +108,7 @@ import WireSamples
         expectAgreement(cluster, within: 30, "the newcomer, and the old one gone")
     }
 
-    @Test("caio/foca#31: restarts do not make the table grow without bound") func manyRestarts() {
+    @Test("caio/foca#31: restarts do not make the table grow without bound") func restartsDoNotGrowMemberTableWithoutBound() {
         var configuration = GossipConfiguration()
         configuration.departedMax = 16
         let cluster = cluster(4, configuration: configuration)
@@ -121,7 +121,7 @@ import WireSamples
         expectAgreement(cluster, within: 30, "four peers")
     }
 
-    @Test("caio/foca#15, #25: nobody is declared dead in a loop after a partition") func noLoopOfVerdicts() {
+    @Test("caio/foca#15, #25: nobody is declared dead in a loop after a partition") func partitionCausesNoLoopOfDeaths() {
         let cluster = cluster(6)
         for _ in 0..<3 {
             cluster.apply(.partition([[0, 1, 2]], for: 60 * second))
@@ -134,7 +134,7 @@ import WireSamples
         expectAgreement(cluster, within: 1, "six peers")
     }
 
-    @Test("quickwit-oss/chitchat#161, #155: the dead are forgotten everywhere and not told again") func theDeadAreForgotten() {
+    @Test("quickwit-oss/chitchat#161, #155: the dead are forgotten everywhere and not told again") func deadMembersArePurged() {
         var configuration = GossipConfiguration()
         configuration.departedHours = 1
         let cluster = cluster(3, configuration: configuration)
@@ -147,7 +147,7 @@ import WireSamples
         expectAgreement(cluster, within: 30, "three peers")
     }
 
-    @Test("hashicorp/serf#216, hashicorp/consul#16601: a path that works in one direction makes nobody flap") func halfBlocked() {
+    @Test("hashicorp/serf#216, hashicorp/consul#16601: a path that works in one direction makes nobody flap") func oneWayCutDoesNotFlap() {
         let cluster = cluster(6)
         cluster.apply(.cutOneWay(from: 1, to: 4, for: 120 * second))
         cluster.advance(by: 150 * second)
@@ -155,7 +155,7 @@ import WireSamples
         expectAgreement(cluster, within: 15, "six peers")
     }
 
-    @Test("istio/istio#60955, grafana/dskit#1034: a proxy that accepts for a dead peer hides it for seconds only") func proxyAccepts() {
+    @Test("istio/istio#60955, grafana/dskit#1034: a proxy that accepts for a dead peer hides it for seconds only") func crashBehindProxy() {
         let cluster = cluster(5)
         cluster.apply(.acceptForDead(3, for: 300 * second))
         cluster.apply(.crash(3))
@@ -170,7 +170,7 @@ import WireSamples
         expectAgreement(cluster, within: 60, "one view")
     }
 
-    @Test("apple/swift-distributed-actors#916: a peer that is replaced at once is seen at once") func quickReplacement() {
+    @Test("apple/swift-distributed-actors#916: a peer that is replaced at once is seen at once") func restartIsSeenQuickly() {
         let cluster = cluster(5)
         for seat in 0..<5 {
             cluster.apply(.restart(seat, after: 0))
@@ -179,7 +179,7 @@ import WireSamples
         }
     }
 
-    @Test("hashicorp/consul#887: slow peers are not declared dead") func slowPeers() {
+    @Test("hashicorp/consul#887: slow peers are not declared dead") func slowPeersAreNotDeclaredDead() {
         let cluster = cluster(8)
         for seat in 0..<3 { cluster.apply(.slow(seat, by: 60_000_000, for: 120 * second)) }
         cluster.advance(by: 150 * second)
@@ -198,7 +198,7 @@ import WireSamples
         #expect(cost[1] <= cost[0] * 3 / 2, "\(cost)")
     }
 
-    @Test("a cloned computer draws a new identity") func clonedComputer() {
+    @Test("a cloned computer draws a new identity") func clonedHostGetsNewIdentity() {
         let cluster = cluster(4)
         cluster.apply(.clone(1, to: 6))
         cluster.advance(by: 60 * second)
@@ -208,7 +208,7 @@ import WireSamples
     }
 
     @Test("hashicorp/consul#529, hashicorp/memberlist#282: who advertises a wrong address hears of it within ten seconds")
-    func wrongAddress() {
+    func wrongAdvertisedAddressIsReported() {
         let cluster = cluster(3)
         #expect(cluster.counts.unreachable == 0)
         cluster.start(seat: 4, advertised: SimulatedCluster.address(50_000))

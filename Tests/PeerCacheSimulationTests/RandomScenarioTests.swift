@@ -2,9 +2,9 @@ import PeerCacheSimulation
 import Testing
 import WireSamples
 
-/// Clusters under random faults: nothing that must never happen happens, and when the network is whole everybody has one view.
+/// Runs clusters under random faults. No invariant may be violated, and all peers must agree on the members once the network has healed.
 @Suite struct RandomScenarioTests {
-    @Test(arguments: Seeds.chosen(1...64)) func keepsThePromisesAndHeals(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...64)) func invariantsHoldAndClusterConverges(seed: UInt64) {
         let scenario = Scenario.random(seed: seed)
         let violations = SimulatedCluster(scenario, seed: seed).run()
         guard !violations.isEmpty else { return }
@@ -12,7 +12,7 @@ import WireSamples
         Issue.record("PEERCACHE_SEED=\(seed): \(violations.prefix(4))\nfewest faults: \(smallest)")
     }
 
-    @Test(arguments: Seeds.chosen(1...8)) func runsTwiceAlike(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...8)) func sameSeedGivesSameRun(seed: UInt64) {
         let scenario = Scenario.random(seed: seed)
         let one = SimulatedCluster(scenario, seed: seed), other = SimulatedCluster(scenario, seed: seed)
         #expect(one.run() == other.run())

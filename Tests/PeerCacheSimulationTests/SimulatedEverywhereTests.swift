@@ -2,17 +2,19 @@ import PeerCacheSimulation
 import Testing
 import WireSamples
 
-/// Values that every instance has: no instance goes back, all end with the same, and after a reload nobody reads anything older.
+/// Checks that no instance's `Everywhere` value goes back in time, that all instances converge, and that none reads an older value after a
+/// reload.
 @Suite struct SimulatedEverywhereTests {
-    @Test(arguments: Seeds.chosen(1...12)) func allEndWithTheSame(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...12)) func allInstancesConverge(seed: UInt64) {
         var simulation = SimulatedEverywhere(seed: seed)
         simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
         #expect(simulation.confirmed > 10 && simulation.loads > 10 && simulation.kills > 0 && simulation.cuts > 0)
     }
 
-    /// Someone who has just joined may have got an older value from one that does not know it, or whom the reloading instance does not know.
-    @Test(arguments: [SimulatedEverywhere.Mistake.answersStrangers, .confirmsToAll]) func mistakesAreFound(
+    /// With these mutants, a new instance can get an older value from a peer that does not know it, or that the reloading instance does not
+    /// know.
+    @Test(arguments: [SimulatedEverywhere.Mistake.answersStrangers, .confirmsToAll]) func mutantsAreDetected(
         mistake: SimulatedEverywhere.Mistake
     ) {
         let seeds = (1...60 as ClosedRange<UInt64>).lazy.filter { seed in

@@ -4,7 +4,8 @@ import Testing
 @Suite struct SimulatedQuorumTests {
     private static let placements = Result { try PlacementCache() }
 
-    /// Strict caches under loss, duplicates, crashes, splits and evictions: every hit is explained by one register that may forget.
+    /// Runs strict caches under message loss, duplicates, crashes, partitions and evictions. Every hit must be consistent with a single
+    /// register that is allowed to lose its value.
     @Test(arguments: QuorumScenario.Profile.allCases) func historiesAreLinearizable(_ profile: QuorumScenario.Profile) throws {
         let placements = try Self.placements.get()
         var figures = QuorumFigures()
@@ -14,21 +15,23 @@ import Testing
             figures.add(simulation.figures)
             if let problem = simulation.problem { Issue.record("seed \(seed), profile \(profile): \(problem)") }
         }
-        // A run in which nothing happens proves nothing.
+        // Make sure that the simulation actually exercised the cache.
         #expect(figures.writes > 0 && figures.hits > 0 && figures.votes > 0)
     }
 
-    /// 35,299: some founded, a placement of the same voters came and went, and a division: all are back, and all know that nothing is older.
-    /// 40,433,689: all voted, so that a voter of before forgot, but the one that was cut off did not hear of it.
-    /// 70,040,995: each of four voted alone, under another placement, and all say that nothing can have come of it.
-    @Test(arguments: [35_299, 40_433_689, 70_040_995] as [UInt64]) func nothingIsSilentWhenAllAreBack(_ seed: UInt64) throws {
+    /// Each seed could leave a slot unavailable after all peers have returned:
+    /// - 35,299: Some peers bootstrap the slot, a short-lived placement has the same voters, and a partition follows. Afterwards, all peers
+    ///   know that there is no older list.
+    /// - 40,433,689: All new voters vote, so a former voter discards the slot, but a partitioned peer does not learn of that.
+    /// - 70,040,995: Four peers each vote alone under different placements, and all report that no write can have completed.
+    @Test(arguments: [35_299, 40_433_689, 70_040_995] as [UInt64]) func allSlotsAreAvailableOnceAllPeersReturn(_ seed: UInt64) throws {
         var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: .split), placements: Self.placements.get())
         try simulation.run()
         #expect(simulation.problem == nil)
         #expect(simulation.figures.silent == 0)
     }
 
-    @Test func theCheckerKnowsARegister() {
+    @Test func checkerRecognizesLinearizableHistories() {
         typealias Event = RegisterHistory.Event
         func history(_ events: Event...) -> RegisterHistory {
             var history = RegisterHistory()
@@ -39,15 +42,15 @@ import Testing
         #expect(history(write1, write2, Event(.read(2), start: 40, end: 50)).isLinearizable)
         #expect(!history(write1, write2, Event(.read(1), start: 40, end: 50)).isLinearizable)
         #expect(history(write1, write2, Event(.read(1), start: 25, end: 50)).isLinearizable)
-        // New, then old.
+        // A read must not return the old value after another has returned the new one.
         let long = Event(.write(2), start: 20, end: 90)
         #expect(!history(write1, long, Event(.read(2), start: 40, end: 50), Event(.read(1), start: 60, end: 70)).isLinearizable)
-        // A removal is a write, and nobody knows when an unanswered one takes effect.
+        // A removal counts as a write. An unanswered removal may take effect at any later time.
         let removal = Event(.write(nil), start: 20, end: 30)
         #expect(!history(write1, removal, Event(.read(1), start: 40, end: 50)).isLinearizable)
         let unknown = Event(.write(nil), start: 20, end: .max)
         #expect(history(write1, unknown, Event(.read(1), start: 40, end: 50)).isLinearizable)
-        // What was never written.
+        // A read must not return a value that was never written.
         #expect(!history(write1, Event(.read(7), start: 40, end: 50)).isLinearizable)
     }
 }

@@ -2,11 +2,12 @@ import PeerCacheSimulation
 import Testing
 import WireSamples
 
-/// Slots move while keys are written and read: no read is older than what was written before it began, and in the end all holders agree.
+/// Moves slots while keys are written and read. No read may return a value that was overwritten before it began, and all replicas must
+/// agree in the end.
 @Suite struct SimulatedReplicasTests {
-    @Test(arguments: Seeds.chosen(1...3)) func deploysAndCrashes(seed: UInt64) throws { try expectNoProblem(seed) }
+    @Test(arguments: Seeds.chosen(1...3)) func readsStayFreshThroughDeploysAndCrashes(seed: UInt64) throws { try expectNoProblem(seed) }
 
-    /// No increment is lost or counts twice while peers come and go.
+    /// No increment is lost or applied twice while peers join and leave.
     @Test(arguments: Seeds.chosen(1...4)) func countersLoseNothing(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(counting: seed)
         (scenario.operations, scenario.changesEvery) = (600, 50..<600)
@@ -16,7 +17,7 @@ import WireSamples
         #expect(simulation.figures.counted > 200)
     }
 
-    /// Seed 2 once showed a minority that regained its lease before it had learned that the others were alive.
+    /// With seed 2, a minority must not regain its lease before it has learned that the other peers are alive.
     @Test(arguments: Seeds.chosen([2])) func sessionsAndCountersSurviveEveryKindOfFault(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(sessions: seed))
         try simulation.run()
@@ -46,24 +47,25 @@ import WireSamples
         #expect(isFound)
     }
 
-    /// A peer stands still, is replaced and comes back: nothing is lost that the others have.
-    @Test(arguments: Seeds.chosen(1...3)) func peersThatStandStill(seed: UInt64) throws {
+    /// A peer is paused, is replaced, and then resumes. No value that the other peers have may be lost.
+    @Test(arguments: Seeds.chosen(1...3)) func pausedPeerCausesNoDataLoss(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(pausing: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
         #expect(simulation.figures.pauses > 0)
     }
 
-    /// What two of three holders have confirmed is read after a crash of one of them, also when another one stood still while it was written.
-    @Test(arguments: Seeds.chosen(1...6)) func whatIsConfirmedOutlivesACrash(seed: UInt64) throws {
+    /// A write that two of three replicas have acknowledged survives the crash of one of them, even if another was paused during the write.
+    @Test(arguments: Seeds.chosen(1...6)) func acknowledgedWriteSurvivesCrash(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(acknowledging: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
         #expect(simulation.figures.crashes > 0 && simulation.figures.replays > 0)
     }
 
-    /// Tags that are removed, expired values, failing loaders and those of callers: no read returns what was replaced or removed before it began.
-    @Test(arguments: Seeds.chosen(1...4)) func whatIsRemovedStaysAway(seed: UInt64) throws {
+    /// Covers tag removals, expiry, failing loaders and `getOrLoad`. No read may return a value that was replaced or removed before it
+    /// began.
+    @Test(arguments: Seeds.chosen(1...4)) func removedValuesAreNeverRead(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(loading: seed)
         (scenario.operations, scenario.changesEvery) = (600, 50..<600)
         var simulation = try SimulatedReplicas(scenario)
@@ -76,42 +78,46 @@ import WireSamples
     /// A replica misses a write, and the value is removed by its tag before the replica has caught up.
     @Test func replicaDropsTombstoneThatOwnersWatermarkCovers() throws { try expectNoProblem(.init(loading: 86_141)) }
 
-    /// Once each: a peer that lost a slot long ago answered for it (28; also 116, 139, 191); a slot that came back was owed for ever (41;
-    /// also 25, 125); a copy stayed behind (1528); what was removed on one side of a division came back (24). Thousands of seeds take
-    /// minutes in a release build: `peercache-sim --profile long`.
-    @Test(arguments: [24, 28, 41, 1528] as [UInt64]) func onceBroken(seed: UInt64) throws { try expectNoProblem(seed) }
+    /// These seeds guard against specific bugs:
+    /// - 28 (also 116, 139 and 191): A peer serves a slot that it lost long ago.
+    /// - 41 (also 25 and 125): A regained slot waits for its handoff forever.
+    /// - 1528: A replica never catches up.
+    /// - 24: A key that was removed on one side of a partition reappears.
+    ///
+    /// To run thousands of seeds, use `peercache-sim --profile long`, which takes minutes in a release build.
+    @Test(arguments: [24, 28, 41, 1528] as [UInt64]) func regressionSeedsPass(seed: UInt64) throws { try expectNoProblem(seed) }
 
-    /// Once broken: an owner that took writes while it gathered a slot forgot them when its sources went in the next division.
-    @Test func divisionsThatFollowOneAnother() throws {
+    /// An owner that accepts writes while it is fetching a slot must keep them if the next partition cuts off its sources.
+    @Test func consecutivePartitionsLoseNoWrites() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 9_299)
         (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, true)
         try expectNoProblem(scenario)
     }
 
-    /// Once broken: an owner that lost its slot while it was fetching did not count as the last owner, and an older value was read.
-    @Test func joinsThatFollowOneAnother() throws {
+    /// If an owner that loses its slot while fetching it does not count as the last owner, a read can return an older value.
+    @Test func consecutiveJoinsCauseNoStaleReads() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 10_079_899)
         (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, false)
         try expectNoProblem(scenario)
     }
 
-    /// Both holders of a key crash one after another: what only they knew is lost, and the rest still has to agree.
-    @Test func allHoldersCrash() throws {
+    /// Both replicas of a key crash in succession. Writes that only they had are lost, but the remaining peers must still agree.
+    @Test func survivorsAgreeAfterAllReplicasCrash() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 2_152_225)
         (scenario.operations, scenario.changesEvery, scenario.splits) = (300, 50..<400, false)
         try expectNoProblem(scenario)
     }
 
-    /// Once broken: a copy that had missed a write became owner and answered with what it had, when the owner before left in order.
-    @Test(arguments: [29, 1_057, 1_093] as [UInt64]) func copiesThatMissedWrites(seed: UInt64) throws {
+    /// If the owner leaves gracefully and its successor has missed a write, the successor must not serve its stale value.
+    @Test(arguments: [29, 1_057, 1_093] as [UInt64]) func replicaThatMissedWriteServesNoStaleValueAsOwner(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(mixed: seed)
         (scenario.operations, scenario.changesEvery, scenario.splits, scenario.losses) = (300, 50..<400, false, 40)
         try expectNoProblem(scenario)
     }
 
-    /// Several peers come and go at once, with caches of different copies. Many seeds, and longer ones, take minutes in a release build:
-    /// `peercache-sim --profile surge`.
-    @Test func manyAtOnce() throws {
+    /// Several peers join and leave at once, with caches that have different `copies`. To run more and longer histories, use `peercache-sim
+    /// --profile surge`, which takes minutes in a release build.
+    @Test func simultaneousJoinsAndLeavesKeepReplicasConsistent() throws {
         var scenario = SimulatedReplicas.Scenario(surge: 9)
         scenario.operations = 200
         try expectNoProblem(scenario)

@@ -4,11 +4,11 @@ import WireSamples
 
 @testable import PeerCacheSimulation
 
-/// The simulator itself.
+/// Tests the simulator itself.
 @Suite struct SimulatorTests {
     private let seed = Seeds.chosen(1...1)[0]
 
-    @Test func queueGivesOutByTimeThenByOrder() {
+    @Test func eventQueueOrdersByTimeThenByInsertion() {
         var queue = EventQueue<Int>(), random = SeededRandom(seed: seed), expected: [(Int64, Int)] = []
         for number in 0..<500 {
             let time = Int64(random.below(50))
@@ -32,7 +32,7 @@ import WireSamples
         #expect(abs(beyond - 9_957) < 600, "e^-3 of them: \(beyond)")
     }
 
-    /// A stream hands up each message once and in order, whatever is lost; a message of many segments too.
+    /// A stream delivers each message once and in order despite packet loss, even if the message spans many segments.
     @Test(arguments: [0, 5, 30] as [UInt32]) func streamKeepsOrder(loss: UInt32) {
         let network = SimulatedNetwork(seed: seed)
         network.quality = LinkQuality(lossPercent: loss)
@@ -57,7 +57,7 @@ import WireSamples
         }
     }
 
-    @Test func faultsGiveTheEvidenceTheyShould() {
+    @Test func onlyRefusedConnectionsRevealCrashQuickly() {
         let evidence = { (fault: [Fault]) -> (dead: Int, inputs: Int) in
             let cluster = SimulatedCluster(Scenario(peers: 3), seed: self.seed)
             cluster.start()
@@ -73,7 +73,7 @@ import WireSamples
         #expect(evidence([.reset(2)]).dead == 0)
     }
 
-    @Test func aFaultThatFindsNobodyIsCountedAsIdle() {
+    @Test func faultWithoutTargetIsCountedAsIdle() {
         let cluster = SimulatedCluster(Scenario(peers: 2), seed: seed)
         cluster.start()
         #expect(!cluster.apply(.crash(7)) && !cluster.apply(.start(1)) && !cluster.apply(.leave(9)))
@@ -89,7 +89,7 @@ import WireSamples
         #expect(!SimulatedCluster(scenario, seed: seed).run().isEmpty)
     }
 
-    @Test func twoSeedsDiffer() {
+    @Test func differentSeedsGiveDifferentTraces() {
         let traces = (1...2).map { seed in
             let cluster = SimulatedCluster(Scenario(peers: 3), seed: UInt64(seed))
             cluster.start()

@@ -2,7 +2,7 @@ import PeerCacheSimulation
 import Testing
 import WireSamples
 
-/// The simulated streams against what was measured on Linux, within 5 points.
+/// Checks that the simulated streams match measurements on Linux to within 5 percentage points.
 @Suite struct StreamFiguresTests {
     private static let seed = Seeds.chosen(1...1)[0]
 

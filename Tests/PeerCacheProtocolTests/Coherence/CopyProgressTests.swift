@@ -8,7 +8,7 @@ import Testing
 
     private func slot(_ index: Int) throws -> Slot { try #require(Slot(index: index)) }
 
-    @Test func aRoundWaitsForItsWritesAndNotForLaterOnes() throws {
+    @Test func roundWaitsOnlyForWritesThatBeganBeforeIt() throws {
         var progress = CopyProgress()
         let first = progress.began()
         progress.beginRound(clock: 10)
@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test(arguments: [(false, 1), (true, 1), (true, 2)])
-    func roundCountsOnlyAnAnswerOnTheOnlyConnection(isAnswered: Bool, connectionCount: Int) throws {
+    func roundSucceedsOnlyIfReplicaRespondsOnItsOnlyConnection(isAnswered: Bool, connectionCount: Int) throws {
         var progress = CopyProgress()
         let side = progress.began(), slots = SlotSet([try slot(3)])
         progress.sends(side, slot: try slot(3), to: [holder])
@@ -48,7 +48,7 @@ import Testing
         #expect(progress.slots(sentTo: holder) == (connectionCount > 1 ? slots : SlotSet()))
     }
 
-    @Test func whatIsOnItsWayToAHolderIsThatOfBothRounds() throws {
+    @Test func inFlightSlotsIncludeRunningAndNextRound() throws {
         var progress = CopyProgress()
         let slots = try (3...5).map { try slot($0) }
         for slot in slots {
@@ -71,7 +71,7 @@ import Testing
         .init(cache: CacheIndex(1), key: [key], stamp: Stamp(clock: clock, origin: 1))
     }
 
-    @Test func entriesStayUntilTheirOwnerHasCopiesOrIsGone() {
+    @Test func entriesStayUntilReplicatedOrTakenForReplay() {
         var journal = CallerJournal()
         for clock in 1...5 as ClosedRange<UInt64> { _ = journal.note(entry(UInt8(clock), clock), at: owner) }
         _ = journal.note(entry(9, 2), at: other)
@@ -84,8 +84,8 @@ import Testing
         #expect(journal.count == 0 && journal.owners(after: nil).isEmpty)
     }
 
-    /// Only some are asked at a time.
-    @Test func eachOwnerHasItsTurn() {
+    /// The caller polls only a few owners at a time, so the order must rotate.
+    @Test func ownersAreListedRoundRobin() {
         var journal = CallerJournal()
         let owners = (1...5).map { PeerID(high: UInt64($0), low: 0) }
         for owner in owners { _ = journal.note(entry(1, 1), at: owner) }
@@ -94,7 +94,7 @@ import Testing
         #expect(journal.owners(after: PeerID(high: 3, low: 7)).first == owners[3])
     }
 
-    @Test func whatHasNoRoomIsRefused() {
+    @Test func fullJournalRejectsEntries() {
         var journal = CallerJournal(countMax: 2, bytesMax: 1 << 20)
         var notes = [journal.note(entry(1, 1), at: owner), journal.note(entry(2, 2), at: other), journal.note(entry(3, 3), at: owner)]
         journal.copied(through: 1, by: owner)

@@ -5,7 +5,7 @@ import WireSamples
 @testable import PeerCacheProtocol
 
 @Suite struct SharerDirectoryTests {
-    @Test func whoHasACopyIsToldOnceThatTheKeyChanged() {
+    @Test func sharersAreNotifiedOfChangeOnlyOnce() {
         var directory = SharerDirectory(bytesMax: 4096)
         #expect(directory.changed(7, clock: 1, now: 0) == 0)
         #expect(directory.share(7, clock: 1, with: 0b001, until: 100, now: 0) == nil)
@@ -15,8 +15,8 @@ import WireSamples
         #expect(directory.changed(7, clock: 4, now: 60) == 0)
     }
 
-    /// A reader got the new content between the write and the word about it: it must hear of the next write too.
-    @Test func whoGotTheNewContentAlreadyStaysASharer() {
+    /// A reader gets the new value between the write and its invalidation, so it must also be notified of the next write.
+    @Test func sharerOfNewValueStaysRegistered() {
         var directory = SharerDirectory(bytesMax: 4096)
         _ = directory.share(7, clock: 1, with: 0b01, until: 100, now: 0)
         _ = directory.share(7, clock: 5, with: 0b10, until: 100, now: 0)
@@ -25,7 +25,7 @@ import WireSamples
         #expect(directory.changed(7, clock: 7, now: 0) == 0)
     }
 
-    @Test func copiesThatAreOverNeedNoWordAndMakeRoom() {
+    @Test func expiredEntriesNeedNoInvalidationAndAreReused() {
         var directory = SharerDirectory(bytesMax: 4 * SharerDirectory.entryBytes)
         #expect(directory.capacity == 4)
         for hash in 0..<4 as Range<UInt64> { #expect(directory.share(hash, clock: 1, with: 1, until: 10, now: 0) == nil) }
@@ -33,7 +33,7 @@ import WireSamples
         for hash in 4..<8 as Range<UInt64> { #expect(directory.share(hash, clock: 1, with: 1, until: 30, now: 10) == nil) }
     }
 
-    @Test func aFullSetDisplacesWhatIsOverFirstAndSaysWhoHadIt() {
+    @Test func fullSetEvictsEarliestExpiringEntryAndReturnsItsSharers() {
         var directory = SharerDirectory(bytesMax: 4 * SharerDirectory.entryBytes)
         for (hash, until) in [(1, 40), (2, 20), (3, 30), (4, 50)] as [(UInt64, UInt64)] {
             _ = directory.share(hash, clock: 1, with: 1 << hash, until: until, now: 0)
@@ -45,12 +45,12 @@ import WireSamples
         #expect(directory.changed(4, clock: 2, now: 0) == 0)
     }
 
-    /// Whoever has a copy is told before it is outdated: by the change, or when the entry gave way.
+    /// Every sharer of a changed key is notified, either of the change itself or earlier, when the directory evicted the key.
     @Test(arguments: Seeds.chosen(1...20))
-    func nobodyIsForgotten(seed: UInt64) {
+    func everyStaleSharerIsNotified(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var directory = SharerDirectory(bytesMax: 16 * SharerDirectory.entryBytes)
-        /// By key and sharer: the clock and the end of the newest copy that it was not told to drop.
+        /// The clock reading and expiry of the newest near-cache entry that has not been invalidated, by key and sharer.
         var copies: [UInt64: [Int: (clock: UInt64, until: UInt64)]] = [:]
         var now: UInt64 = 0
         func drop(_ hash: UInt64, _ sharers: UInt64, below clock: UInt64) {

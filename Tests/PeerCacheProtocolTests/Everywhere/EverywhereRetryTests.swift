@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCacheProtocol
 
 @Suite struct EverywhereRetryTests {
-    /// Counts the comparisons that a leader with a value starts within 15 seconds, if the only other instance never answers.
+    /// Counts the comparisons that a leader with a value starts within 15 seconds, if the only other instance never responds.
     private func comparisons(isReloading: Bool) -> Int {
         let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
         var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000), count = 0

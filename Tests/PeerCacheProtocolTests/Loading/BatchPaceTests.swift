@@ -2,8 +2,7 @@ import PeerCacheProtocol
 import Testing
 
 @Suite struct BatchPaceTests {
-    /// One call of the loader takes all keys of a request.
-    @Test func aLoaderOfManyKeysGetsThemAtOnce() {
+    @Test func batchLoaderGetsAllKeysOfRequestAtOnce() {
         var pace = LoadPace(count: 1_000, batch: 500), started = 0
         while pace.start() != nil { started += 1 }
         #expect(started == 1_000)

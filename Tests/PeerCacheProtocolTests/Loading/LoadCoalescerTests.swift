@@ -22,7 +22,7 @@ import Testing
         #expect(coalescer.count == 0)
     }
 
-    /// A removal completed after the load began: its value may be what was removed.
+    /// A removal completed after the first load began, so that load may return the removed value.
     @Test mutating func missAfterAChangeStartsItsOwnLoad() {
         miss(1, lease: 7)
         miss(2, lease: 10, guard: 9)
@@ -43,7 +43,7 @@ import Testing
         #expect(effects == [.startLoader(key, lease: stamp(7)), .resume([2], lease: stamp(7))])
     }
 
-    @Test mutating func waitersAreResumedInTheirOrder() {
+    @Test mutating func waitersAreResumedInArrivalOrder() {
         var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 1)
         for waiter in 1...1000 {
             coalescer.handle(
@@ -57,7 +57,7 @@ import Testing
         #expect(effects == [.startLoader(key, lease: stamp(7)), .resume(left, lease: stamp(7))])
     }
 
-    @Test mutating func lastWaiterGoneCancelsTheLoad() {
+    @Test mutating func cancellingLastWaiterCancelsLoad() {
         miss(1, lease: 7)
         coalescer.handle(.abandoned(waiter: 1), now: .zero, into: &effects)
         coalescer.handle(.finished(lease: stamp(7)), now: .zero, into: &effects)
@@ -65,7 +65,7 @@ import Testing
         #expect(effects == [.startLoader(key, lease: stamp(7)), .cancelLoader(lease: stamp(7)), .startLoader(key, lease: stamp(9))])
     }
 
-    @Test mutating func deadlineFreesTheKey() {
+    @Test mutating func timedOutLoadFailsWaitersAndReleasesKey() {
         miss(1, lease: 7)
         coalescer.handle(.tick, now: .zero + .seconds(4), into: &effects)
         coalescer.handle(.tick, now: .zero + .seconds(5), into: &effects)
@@ -74,20 +74,20 @@ import Testing
         #expect(coalescer.count == 0)
     }
 
-    @Test mutating func bothBoundsRefuse() {
+    @Test mutating func missIsRejectedAboveWaiterOrLoadLimit() {
         let other = LoadKey(cache: 2, bytes: [7])
         miss(1, lease: 7)
         miss(2, lease: 8)
-        miss(3, lease: 9)  // third waiter
+        miss(3, lease: 9)  // This exceeds the limit of two waiters.
         miss(4, lease: 10, key: other)
-        miss(5, lease: 11, key: LoadKey(cache: 3, bytes: [7]))  // third load
+        miss(5, lease: 11, key: LoadKey(cache: 3, bytes: [7]))  // This exceeds the limit of two loads.
         #expect(
             effects == [
                 .startLoader(key, lease: stamp(7)), .refuse(3), .startLoader(other, lease: stamp(10)), .refuse(5),
             ])
     }
 
-    // MARK: Callers that load
+    // MARK: Lending the lease to callers
 
     private mutating func handle(_ input: LoadCoalescer.Input, at time: Duration = .zero) -> [LoadCoalescer.Effect] {
         var effects: [LoadCoalescer.Effect] = []
@@ -99,8 +99,8 @@ import Testing
         .miss(key, waiter: waiter, lease: stamp(lease), guard: .zero, canLoad: true)
     }
 
-    /// One at a time, in their order; who has gone is passed over.
-    @Test mutating func callersGetTheLeaseOneAfterAnother() {
+    /// One caller holds the lease at a time, and callers that have left are skipped.
+    @Test mutating func leaseIsLentToCallersInArrivalOrder() {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7)
         for waiter in 1...4 { _ = handle(caller(WaiterID(waiter), lease: 7)) }
@@ -116,8 +116,8 @@ import Testing
         #expect(coalescer.count == 0)
     }
 
-    /// When all that can load have gone, a loader does, if there is one. If not, whoever comes next begins anew.
-    @Test(arguments: [true, false]) mutating func whenAllCallersHaveGoneTheLoaderIsNext(hasLoader: Bool) {
+    /// If the cache has no loader, the next caller starts a new load instead.
+    @Test(arguments: [true, false]) mutating func loaderTakesOverWhenAllLeaseholdersHaveLeft(hasLoader: Bool) {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
         miss(2, lease: 8)
@@ -127,8 +127,7 @@ import Testing
         #expect(handle(.finished(lease: lease)) == [.resume(hasLoader ? [2, 3] : [2], lease: lease)])
     }
 
-    /// Nobody is left for whom to load.
-    @Test mutating func theLastCallerThatGoesEndsTheLoad() {
+    @Test mutating func loadIsCancelledWhenLeaseholderLeavesAndNoWaitersRemain() {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))
         #expect(handle(.wanted(lease: lease, hasLoader: true)) == [.lend(1, lease: lease)])
@@ -136,8 +135,8 @@ import Testing
         #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
     }
 
-    /// After half of the time that a load has; once.
-    @Test(arguments: [true, false]) mutating func besideASlowCallerASecondOneLoads(isThere: Bool) {
+    /// This happens only once, after half of the load timeout.
+    @Test(arguments: [true, false]) mutating func leaseIsAlsoLentToSecondCallerIfFirstIsSlow(isThere: Bool) {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7), late = Duration.milliseconds(2_500)
         _ = handle(caller(1, lease: 7))
@@ -148,7 +147,7 @@ import Testing
         #expect(handle(caller(3, lease: 9), at: late) == (isThere ? [] : [.lend(3, lease: lease)]))
         #expect(handle(caller(4, lease: 10), at: .seconds(4)) == [])
         #expect(handle(.tick, at: .seconds(4)) == [])
-        // The first one that has loaded counts.
+        // The first result to be delivered wins.
         #expect(handle(.delivered(by: isThere ? 2 : 3, waiter: nil), at: .seconds(4)) == [])
         #expect(coalescer.lease(of: 1) == nil)
         #expect(handle(.finished(lease: lease), at: .seconds(4)) == [.resume(isThere ? [3, 4] : [4], lease: lease)])

@@ -8,7 +8,7 @@ import Testing
         return started
     }
 
-    @Test func aStatedNumberRunsAtATime() {
+    @Test func atMost64LoadsRunConcurrently() {
         var pace = LoadPace(count: 200)
         #expect(startAll(&pace) == Array(0..<64))
         pace.ended()
@@ -18,8 +18,8 @@ import Testing
         #expect(startAll(&pace) == Array(65..<129))
     }
 
-    /// The peer has room for three loads.
-    @Test func whatIsRefusedIsTriedAgainWhenAnotherHasEnded() {
+    /// The simulated peer accepts three loads at a time.
+    @Test func rejectedLoadIsRetriedAfterAnotherFinishes() {
         var pace = LoadPace(count: 10), running = 0, loaded: [Int] = [], refusals = 0
         var runs: [Int] = []
         while true {
@@ -42,7 +42,7 @@ import Testing
         #expect(refusals <= 10, "one for each load that ended, at most")
     }
 
-    @Test func whenAllAreRefusedNothingIsTriedForEver() {
+    @Test func rejectedLoadIsNotRetriedIfNoOtherIsRunning() {
         var pace = LoadPace(count: 5), tries = 0
         while let key = pace.start() {
             tries += 1

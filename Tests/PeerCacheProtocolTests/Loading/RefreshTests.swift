@@ -3,7 +3,7 @@ import Testing
 
 @testable import PeerCacheProtocol
 
-/// Loads of keys for which something is held already.
+/// Tests the reloading of keys that already have a cached value.
 @Suite struct RefreshTests {
     var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
     var effects: [LoadCoalescer.Effect] = []
@@ -20,7 +20,7 @@ import Testing
 
     private func progress(guard held: UInt64 = 1) -> LoadCoalescer.Progress { coalescer.progress(of: key, guard: stamp(held), now: now) }
 
-    @Test mutating func oneLoadRunsForAllWhoWantIt() {
+    @Test mutating func refreshesAndMissesShareOneLoad() {
         refresh(lease: 7)
         refresh(lease: 8)
         handle(.miss(key, waiter: 1, lease: stamp(9), guard: stamp(1)))
@@ -30,8 +30,8 @@ import Testing
         #expect(progress() == .none)
     }
 
-    /// All readers have taken the expired value.
-    @Test mutating func itGoesOnWhenNobodyWaitsAnyMore() {
+    /// This happens when all readers have been served the expired value.
+    @Test mutating func refreshContinuesWithoutWaiters() {
         handle(.miss(key, waiter: 1, lease: stamp(7), guard: stamp(1)))
         refresh(lease: 8)
         handle(.abandoned(waiter: 1))
@@ -40,7 +40,7 @@ import Testing
         #expect(effects.last == .resume([], lease: stamp(7)))
     }
 
-    @Test mutating func aLoadThatHangsFreesItsKey() {
+    @Test mutating func hangingRefreshTimesOutAndReleasesKey() {
         refresh(lease: 7)
         now = .zero + .seconds(4)
         handle(.tick)
@@ -54,7 +54,7 @@ import Testing
         #expect(effects.last == .startLoader(key, lease: stamp(8)))
     }
 
-    @Test mutating func afterAFailureTheKeyIsLeftAloneForLongerEachTime() {
+    @Test mutating func failedRefreshesBackOffExponentially() {
         var lease: UInt64 = 7
         for seconds in [1, 2, 4, 8, 16, 30, 30] {
             refresh(lease: lease)
@@ -76,7 +76,7 @@ import Testing
         #expect(progress() == .none, "a success begins anew")
     }
 
-    /// Nothing is held: there is nothing to answer with instead.
+    /// The pause does not apply to a miss, because there is no cached value to serve instead.
     @Test mutating func aMissIsLoadedDuringThePause() {
         refresh(lease: 7)
         handle(.finished(lease: stamp(7), hasFailed: true))
@@ -87,20 +87,20 @@ import Testing
         #expect(progress() == .none, "it does not make the pause longer")
     }
 
-    /// A key that changed is loaded anew: the load that runs brings what was removed.
-    @Test mutating func aLoadFromBeforeAChangeDoesNotCount() {
+    /// The running load may return the value that was just removed.
+    @Test mutating func refreshDoesNotJoinLoadThatBeganBeforeChange() {
         refresh(lease: 7)
         #expect(progress(guard: 9) == .none)
         handle(.refresh(key, lease: stamp(10), guard: stamp(9)))
         #expect(effects == [.startLoader(key, lease: stamp(7)), .startLoader(key, lease: stamp(10))])
     }
 
-    @Test mutating func tooManyLoadsAreNotExceeded() {
+    @Test mutating func refreshesRespectLoadLimit() {
         for bytes in 1...3 { refresh(lease: UInt64(bytes), key: LoadKey(cache: 2, bytes: [UInt8(bytes)])) }
         #expect(coalescer.count == 2 && effects.count == 2)
     }
 
-    @Test func pausesAreForgottenAndBounded() {
+    @Test func pausesExpireAndAreBoundedInNumber() {
         var pauses = LoadPauses(), now = Instant.zero + .seconds(100)
         pauses.tick(at: now)
         for key in 0..<UInt64(LoadPauses.countMax) + 1 { pauses.failed(key, at: now) }
@@ -113,9 +113,9 @@ import Testing
         #expect(!pauses.isPaused(0, at: now + .seconds(1)), "the failure of two minutes ago does not count")
     }
 
-    // MARK: What readers do
+    // MARK: Reads
 
-    @Test func aReaderWaitsForTheLoaderAsLongAsItIsWorthIt() {
+    @Test func expiredReadWaitsForLoaderUntilSoftTimeout() {
         let second = Duration.seconds(1)
         #expect(ExpiredRead(.running(second), softTimeout: nil) == .wait(nil))
         #expect(ExpiredRead(.running(.zero), softTimeout: second) == .wait(second))
@@ -127,8 +127,8 @@ import Testing
         #expect(ExpiredRead(.none, softTimeout: .zero) == .answer, "the load begins behind it")
     }
 
-    /// What was loaded in one second is loaded again within a tenth of its life, which is half of what is left of it.
-    @Test func refreshesAreSpread() {
+    /// With a refresh point of 80 %, values that were loaded in the same second are refreshed between 80 % and 90 % of their lifetime.
+    @Test func refreshTimesAreJittered() {
         let point = RefreshPoint(0.8), life: UInt64 = 100_000, start: UInt64 = 1_700_000_000_000
         var due = [Int](repeating: 0, count: 101)
         for key in 0..<10_000 as Range<UInt64> {

@@ -6,7 +6,7 @@ import Testing
     private static let (one, two) = (PeerID(high: 0, low: 1), PeerID(high: 0, low: 2))
     private static let second: Int64 = 1_000_000_000
 
-    /// An operation and its clock. What it waits for comes or not, as the test says.
+    /// Drives an operation with a manual clock. The test decides whether each wait succeeds or times out.
     private final class Bench {
         var operation: CallerOperation
         var owner: PeerID? = CallerOperationTests.one
@@ -22,7 +22,7 @@ import Testing
 
     private func nanoseconds(_ step: CallerOperation.Step) -> Int64? { if case .wait(_, let time) = step { time } else { nil } }
 
-    @Test func aWriteWaitsForTheSuccessorAndIsSentAgain() {
+    @Test func writeWaitsForSuccessorAndIsResent() {
         let bench = Bench(.write)
         #expect(bench.next(.begins) == .ask(Self.one))
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .wait(for: Self.one, nanoseconds: 2 * Self.second))
@@ -31,12 +31,12 @@ import Testing
         #expect(bench.next(.refused(isAgreed: true)) == .wait(for: nil, nanoseconds: 50_000_000))
         #expect(bench.next(.waited(hasCome: false), after: 50_000_000) == .ask(Self.two))
         #expect(bench.operation.isAmbiguous)
-        // All waits have one budget.
+        // All waits share one deadline.
         #expect(bench.next(.unanswered(.unreachable)) == .wait(for: Self.two, nanoseconds: 950_000_000))
         #expect(bench.next(.waited(hasCome: false), after: 950_000_000) == .fail)
     }
 
-    /// Slow refusals and placement changes once renewed the budget, so that a call could take 45 s.
+    /// If slow rejections or placement changes renewed the deadline, a call could take 45 seconds.
     @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, isPatient: true), .write, .change], [false, true])
     func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
         let bench = Bench(kind)
@@ -58,7 +58,7 @@ import Testing
         #expect(Bench(.change).next(.notAuthoritative) == .fail)
     }
 
-    @Test func aPatientReadHasOneBudgetForSuccessorAndRefusals() {
+    @Test func throwingReadSharesDeadlineBetweenFailoverAndRejections() {
         let bench = Bench(.read(loads: false, isPatient: true))
         _ = bench.next(.begins)
         _ = bench.next(.unanswered(.closed))
@@ -69,7 +69,7 @@ import Testing
         #expect(bench.next(.refused(isAgreed: true), after: Self.second) == .load)
     }
 
-    @Test func whatWasNotSentIsNotAmbiguous() {
+    @Test func unsentWriteIsNotAmbiguous() {
         let bench = Bench(.write)
         _ = bench.next(.begins)
         _ = bench.next(.unanswered(.unreachable))
@@ -77,7 +77,7 @@ import Testing
         #expect(!bench.operation.isAmbiguous)
     }
 
-    @Test func unresponsiveOwnerSpendsTheDeadline() {
+    @Test func waitingForUnresponsiveOwnerCountsAgainstDeadline() {
         let early = Bench(.write), late = Bench(.write)
         for bench in [early, late] { _ = bench.next(.begins) }
         #expect(early.next(.unanswered(.silent, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
@@ -85,8 +85,8 @@ import Testing
         #expect(late.next(.unanswered(.silent, mayHaveWritten: true), after: 2 * Self.second) == .fail)
     }
 
-    /// A write that ends whoever gets it must not end them all.
-    @Test func aWriteIsSentThreeTimesAtMost() {
+    /// A write that crashes its receiver must not take down the whole cluster.
+    @Test func writeIsSentAtMostThreeTimes() {
         let bench = Bench(.write)
         _ = bench.next(.begins)
         for _ in 0..<2 {
@@ -96,11 +96,11 @@ import Testing
         #expect(bench.next(.unanswered(.closed, mayHaveWritten: true)) == .fail)
     }
 
-    @Test func aChangeIsNotSentAgain() {
+    @Test func updateWithUnknownOutcomeIsNotResent() {
         for silence in [CallerOperation.Silence.closed, .silent] {
             let bench = Bench(.change)
             _ = bench.next(.begins)
-            // The look at the key changes nothing.
+            // The update's read has no side effects, so it can be retried.
             #expect(nanoseconds(bench.next(.unanswered(silence))) != nil)
             #expect(bench.next(.waited(hasCome: true)) == .ask(Self.one))
             #expect(bench.next(.unanswered(silence, mayHaveWritten: true)) == .fail)
@@ -108,21 +108,21 @@ import Testing
         }
     }
 
-    @Test func whoIsOvertakenTriesForAsLongAsAnybodyWaits() {
+    @Test func conflictingUpdateIsRetriedUntilDeadline() {
         let bench = Bench(.change)
         _ = bench.next(.begins)
         for _ in 0..<3 { #expect(bench.next(.overtaken, after: Self.second / 2) == .ask(Self.one)) }
         #expect(bench.next(.overtaken, after: Self.second / 2) == .fail)
     }
 
-    @Test func clocksAreSetRightOnce() {
+    @Test func tooLateResponseIsRetriedOnlyOnce() {
         let bench = Bench(.write)
         _ = bench.next(.begins)
         #expect(bench.next(.tooLate) == .ask(Self.one))
         #expect(bench.next(.tooLate) == .fail)
     }
 
-    @Test func aReadAsksTheCopiesAndThenWhoComesNext() {
+    @Test func readTriesReplicasAndThenWaitsForSuccessor() {
         let bench = Bench(.read(loads: true))
         #expect(bench.next(.begins) == .ask(Self.one))
         #expect(bench.next(.unanswered(.closed)) == .wait(for: Self.one, nanoseconds: 0), "another connection may be there")
@@ -133,7 +133,7 @@ import Testing
         #expect(bench.next(.heldNowhere(isReached: true)) == .load)
     }
 
-    @Test func aLoaderDoesNotWaitForTheSuccessorOfASilentOwner() {
+    @Test func readWithLoaderDoesNotWaitForSuccessorOfUnresponsiveOwner() {
         for loads in [false, true] {
             let bench = Bench(.read(loads: loads))
             _ = bench.next(.begins)
@@ -147,8 +147,7 @@ import Testing
         #expect(bench.next(.heldNowhere(isReached: false)) == .load, "it has been gone for long")
     }
 
-    /// However others answer, an operation ends.
-    @Test func nothingGoesOnForEver() {
+    @Test func operationTerminatesForEveryKindOfResponse() {
         let events: [CallerOperation.Event] = [
             .refused(isAgreed: true), .refused(isAgreed: false), .overtaken, .heldNowhere(isReached: true),
             .unanswered(.unreachable), .unanswered(.closed), .unanswered(.silent),

@@ -12,7 +12,7 @@ import Testing
         }
     }
 
-    /// If the process is paused before it mints, the check must see that the lease has lapsed.
+    /// If the process is paused before it mints the stamp, the check must see that the lease has lapsed.
     @Test func leaseIsCheckedAfterStampIsMinted() {
         var write = OwnerWrite(ackedBy: 1, isCallerHere: false), isServing = true
         let minted = write.stamp(above: stamp(1)) {
@@ -24,7 +24,7 @@ import Testing
         #expect(minted == nil)
     }
 
-    @Test func aChangeIsWrittenOnlyWhereNothingCameBetween() {
+    @Test func updateIsStoredOnlyIfLatestKnownStampIsUnchanged() {
         func step(known: Stamp, mint: (Stamp) -> Stamp?) -> OwnerWrite.Step {
             var write = OwnerWrite(ackedBy: 1, isCallerHere: false, seen: stamp(5))
             let minted = write.stamp(above: known, mint: mint, isServing: { true })
@@ -35,8 +35,8 @@ import Testing
         #expect(step(known: stamp(5)) { $0.successor } == .copy(confirmations: 0, isRequired: false))
     }
 
-    /// A removal that the caller's journal asks for stands below the write, which another holder may have.
-    @Test func whatIsOlderThanAConfirmedWriteGoesAndTheWriteStays() {
+    /// A removal replayed from the caller's journal is stamped just below the write, because another replica may have that write.
+    @Test func removeOlderDropsOlderEntriesButKeepsAcknowledgedWrite() {
         var write = OwnerWrite(removingOlderThan: stamp(5))
         let removal = write.stamp(above: stamp(4), mint: { $0.successor }, isServing: { true })
         #expect(removal == stamp(5).predecessor)
@@ -48,7 +48,7 @@ import Testing
         }
     }
 
-    @Test func copiesAreWaitedForAsOftenAsNeeded() {
+    @Test func writeWaitsForRequiredNumberOfReplicas() {
         func copy(ackedBy: Int, isCallerHere: Bool, others: Int) -> OwnerWrite.Step {
             OwnerWrite(ackedBy: ackedBy, isCallerHere: isCallerHere).next(after: .stored, others: others)
         }

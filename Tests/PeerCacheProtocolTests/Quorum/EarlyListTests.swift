@@ -1,9 +1,10 @@
 import PeerCacheSimulation
 import Testing
 
-/// A list that its members took long before they voted there: before others voted elsewhere, of whom they heard through one that came late.
+/// Tests a voter list that its members adopt long before they vote in it. Other lists vote in between, and the members learn of those votes
+/// from a peer that joins them late.
 @Suite struct EarlyListTests {
-    /// The lists of the votes: A, B and C; then Y, V and W; then Z, X and Y. The last of these was taken first.
+    /// Three lists vote in this order: A, B and C; then Y, V and W; then Z, X and Y. The third list is adopted before any vote is cast.
     private struct Schedule {
         var stage: QuorumStage
         let a, b, c, v, w, x, y, z: Int
@@ -33,7 +34,7 @@ import Testing
             stage.learn(third, v)
         }
 
-        /// Y has heard of its last list only, and does not vote there.
+        /// Lets Z and X vote in the third list. Y has adopted that list too, but does not vote in it.
         mutating func voteLate() {
             stage.settle([z, x, y, v], mute: [y])
             #expect(stage.votes(z) && stage.votes(x) && !stage.votes(y))
@@ -44,8 +45,8 @@ import Testing
         }
     }
 
-    /// One of each list is lost. X knows what was written last, and would not have been asked.
-    @Test func whatWasVotedOnLateIsNotOldForHavingBeenTakenEarly() throws {
+    /// V and Z crash. Only X has the last write, and it would be skipped if its list were dated by when it was adopted.
+    @Test func listIsDatedByItsVotesAndNotByItsAdoption() throws {
         var schedule = try Schedule()
         schedule.voteLate()
         let (a, b, w, x, y) = (schedule.a, schedule.b, schedule.w, schedule.x, schedule.y)
@@ -56,8 +57,8 @@ import Testing
         #expect(schedule.stage.violation == nil)
     }
 
-    /// Z and X are lost, and Y alone tells of the list in which they voted.
-    @Test func whoDidNotVoteInAListThatItTookEarlyStillTellsThatItIsTheLast() throws {
+    /// Z and X crash, so only Y can report the list in which they voted.
+    @Test func nonVoterOfEarlyListStillReportsItAsLatest() throws {
         var schedule = try Schedule()
         schedule.voteLate()
         schedule.stage.crash(schedule.x)
@@ -67,8 +68,9 @@ import Testing
         #expect(!members.contains { schedule.stage.votes($0) }, "what was written last is gone")
     }
 
-    /// Y has gone on to another placement when V comes: it answered before V voted, and tells of the list as one that was over by then.
-    @Test func whoAnsweredBeforeAVoteIsAskedOnceMore() throws {
+    /// Y has moved to another placement by the time V arrives. Y responded before V voted, so it would report the list as older than that
+    /// vote.
+    @Test func peerThatRespondedBeforeLaterVoteIsSealedAgain() throws {
         var schedule = try Schedule()
         let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)
         schedule.stage.table([y, w, c], knownTo: [y])

@@ -1,11 +1,11 @@
 import PeerCacheSimulation
 import Testing
 
-/// Schedules in which it matters what voters have dropped. A, B and C vote.
+/// Tests schedules whose outcome depends on the voters' eviction watermarks. The voters are A, B and C.
 @Suite struct FloorInterleavingTests {
     let a = 0, b = 1, c = 2
 
-    /// Three voters, of which all hold 1.
+    /// Returns three voters that all store the value 1.
     private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> QuorumStage {
         var stage = try QuorumStage(peers: 3, mutant: mutant)
         stage.table([a, b, c])
@@ -15,8 +15,8 @@ import Testing
         return stage
     }
 
-    /// Random search: seed 417.
-    @Test func aVoterThatDroppedSomethingNewerSpeaksForNothingOlder() throws {
+    /// The random search finds this with seed 417.
+    @Test func voterThatDroppedNewerEntryCannotConfirmOlderValue() throws {
         try expectHarm(of: .dropWithoutFloor) { mutant in
             var stage = try stage(mutant)
             stage.set(2, at: a, asking: [a, b])
@@ -27,7 +27,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [false, true]) func whatExpiredRaisesTheFloor(isSwept: Bool) throws {
+    @Test(arguments: [false, true]) func expiryRaisesWatermark(isSwept: Bool) throws {
         var stage = try stage()
         stage.set(2, at: a, asking: [a, b], ttlMilliseconds: 1_024)
         stage.lose()
@@ -37,8 +37,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// C is away, held for dead, while the key is removed, and comes back; with tombstones and after they were collected.
-    @Test(arguments: [false, true]) func whoWasAwayDoesNotBringBackWhatWasRemoved(isCollected: Bool) throws {
+    /// C is considered dead while the key is removed, and then returns. The test runs both with tombstones and after they were evicted.
+    @Test(arguments: [false, true]) func returningVoterDoesNotResurrectRemovedKey(isCollected: Bool) throws {
         var stage = try stage()
         stage.table([a, b])
         stage.settle([a, b])
@@ -55,8 +55,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// As before, and C stays in the list.
-    @Test func whoHeardNothingOfARemovalIsOutvoted() throws {
+    /// C misses the removal but stays in the voter list, and the tombstones are evicted.
+    @Test func voterThatMissedRemovalIsOutvoted() throws {
         var stage = try stage()
         stage.set(nil, at: a, asking: [a, b])
         stage.lose()
@@ -66,7 +66,7 @@ import Testing
         #expect(stage.get(at: c, from: [b, c]) == .miss)
     }
 
-    @Test func aLateCopyIsHeldOffByTheFloor() throws {
+    @Test func watermarkRejectsLateWrite() throws {
         var stage = try QuorumStage(peers: 3)
         stage.table([a, b, c])
         stage.settle([a, b, c])
@@ -80,8 +80,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// T is taken in and dropped before v1 comes: between regions, and at a voter.
-    @Test func aRemovalThatCameFirstAndWasDroppedStands() throws {
+    /// C stores and evicts the tombstone before the older write arrives.
+    @Test func evictedTombstoneStillRejectsOlderWrite() throws {
         var stage = try stage()
         let write = stage.set(2, at: a, asking: [a, b], reaching: [])
         stage.set(nil, at: b, asking: [b, c], reaching: [b, c])
@@ -92,8 +92,9 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// X learns from B, that holds the value, and then from A, that has dropped its removal. Random search: 8,253 histories of `mixed`.
-    @Test func mergingDropsWhatAnotherHasDropped() throws {
+    /// X merges from B, which has the value, and then from A, which has evicted the tombstone. The random search needs 8,253 histories of
+    /// the `mixed` profile to find this.
+    @Test func mergeDiscardsEntryIfAnotherSourceDroppedNewerOne() throws {
         try expectHarm(of: .blindFloorMerge) { mutant in
             for (a, b, c) in orders(a, b, c) {
                 var stage = try stage(mutant)
@@ -111,8 +112,8 @@ import Testing
         }
     }
 
-    /// A voter without room for a removal counts for it; so what it held must go.
-    @Test func aVoterWithoutRoomDropsWhatItHeld() throws {
+    /// A voter that has no room for a tombstone still acknowledges the removal, so it must drop its old value.
+    @Test func voterWithoutRoomForTombstoneDropsOldValue() throws {
         try expectHarm(of: .keepOldOnRefusedStore) { mutant in
             var stage = try stage(mutant)
             stage.refuse(at: a)
@@ -123,8 +124,8 @@ import Testing
         }
     }
 
-    /// Nothing is read that is wrong, but a completed set must be held; so no history shows it.
-    @Test func aSetThatVotersForgotIsNotComplete() throws {
+    /// A completed `set` must be stored. The history checker cannot detect a violation, because no read returns a wrong value.
+    @Test func setThatVotersCannotStoreDoesNotComplete() throws {
         try expectHarm(of: .countsForgottenAcks) { mutant in
             var stage = try stage(mutant)
             stage.refuse(at: b)

@@ -2,11 +2,11 @@ import PeerCacheCore
 import PeerCacheProtocol
 import Testing
 
-/// Two peers voted together; then the list took another digest (a member that was leaving had left), and one of them voted once more, alone.
+/// Two peers vote together. The placement's digest then changes because a leaving member has left, and only one of them votes again.
 @Suite struct LaterVoteTests {
-    /// Once silent for ever: the older lists, whose members are gone, count as closed by both placements, and the clocks that tell that they are
-    /// older were known of the last vote only. Seen in rolling restarts of real processes.
-    @Test func whoVotedOnceMoreStillTellsWhenItVotedBefore() throws {
+    /// Closing the older lists, whose members are gone, requires the times of both placements' votes. If only the last vote had a time, the
+    /// slot would stay unavailable forever. Rolling restarts cause this situation.
+    @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], gone = PeerID(high: 9, low: 1)
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 3)

@@ -1,7 +1,7 @@
 import PeerCacheSimulation
 import Testing
 
-/// Schedules in which loads run. A, B and C vote and hold nothing.
+/// Tests schedules that involve loads. The voters are A, B and C, and they start empty.
 @Suite struct LeaseInterleavingTests {
     let a = 0, b = 1, c = 2
 
@@ -13,8 +13,8 @@ import Testing
         return stage
     }
 
-    /// The loader has read its row when the key is removed. Random search: seed 70.
-    @Test func aLoadThatBeganBeforeARemovalDoesNotUndoIt() throws {
+    /// The key is removed after the loader has read its row. The random search finds this with seed 70.
+    @Test func loadThatBeganBeforeRemovalDoesNotUndoIt() throws {
         try expectHarm(of: .leaseAtEnd) { mutant in
             var stage = try stage(mutant)
             let load = stage.beginLoad(at: a)
@@ -28,8 +28,8 @@ import Testing
         }
     }
 
-    /// The clock of whoever removes is behind that of whoever loads.
-    @Test func aRemovalIsAboveTheLeaseOfAFastClock() throws {
+    /// The removing peer's clock is behind the loading peer's clock.
+    @Test func removalBeatsLeaseFromFasterClock() throws {
         var stage = try stage()
         stage.setOffset(5_000, of: a)
         let load = stage.beginLoad(at: a)
@@ -42,8 +42,8 @@ import Testing
         #expect(stage.get(at: c, from: [a, b]) == .miss)
     }
 
-    /// The first one to load stands still, and its fill comes after that of the second.
-    @Test func theFillOfAnOlderLeaseIsSuperseded() throws {
+    /// The first loader stalls, so its result arrives after that of the second.
+    @Test func fillWithOlderLeaseIsSuperseded() throws {
         var stage = try stage()
         let first = stage.beginLoad(at: a)
         stage.go(first, asking: [a, b], reaching: [])
@@ -58,8 +58,7 @@ import Testing
         #expect(stage.get(at: c, from: [b, c]) == .hit(2))
     }
 
-    /// A fill is not carried over into another placement.
-    @Test func aLeaseOfAnotherPlacementIsVoid() throws {
+    @Test func fillWithLeaseFromEarlierPlacementIsNotStored() throws {
         var stage = try stage()
         let load = stage.beginLoad(at: a)
         stage.go(load, asking: [a, b], reaching: [])

@@ -2,9 +2,9 @@ import PeerCacheCore
 import PeerCacheProtocol
 import Testing
 
-/// Voters that are gone for good: their slots stay silent, and whoever waits for them must not cost the cluster much.
+/// If voters are permanently lost, their slots stay unavailable. The peers that wait for them must not put much load on the cluster.
 @Suite struct LostVotersTests {
-    @Test func whoWaitsInVainAsksSeldom() throws {
+    @Test func sealsBackOffWhileVotersAreLost() throws {
         let ids = (1...5).map { PeerID(high: $0, low: 1) }, present = Array(ids[1...2]), lost = Array(ids[2...4])
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         var configuration = VoterConfiguration(minimumPeers: 3)
@@ -12,7 +12,7 @@ import Testing
         var machine = VoterMachine(configuration, scheme: scheme, me: ids[0]), effects: [VoterMachine.Effect] = []
         let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         machine.handle(.placement(placement, present: present), now: Instant(nanoseconds: 0, hlc: 1_000), into: &effects)
-        var questions = [Int](repeating: 0, count: 60)  // by second
+        var questions = [Int](repeating: 0, count: 60)  // The number of seals in each second.
         for tick in 0..<6_000 {
             let now = Instant(nanoseconds: Int64(tick) * 10_000_000, hlc: 1_000 + UInt64(tick))
             let calls = effects

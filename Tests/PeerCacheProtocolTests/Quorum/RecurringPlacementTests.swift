@@ -3,17 +3,17 @@ import PeerCacheMembership
 import PeerCacheProtocol
 import Testing
 
-/// A placement may return to an old digest: once those that came and went meanwhile are forgotten, the table is what it was.
+/// A placement's digest can recur, because the member table returns to an earlier state once departed members have been purged.
 @Suite struct RecurringPlacementTests {
-    /// Named twice it would count as the votes of two, and be refused by whoever is told.
-    @Test func whoVotesUnderAPlacementThatCameBackNamesItOnce() throws {
+    /// A duplicate digest would count as two peers' votes, so the receiver would reject the message.
+    @Test func recurringPlacementIsReportedOnlyOnce() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2)), slot = try #require(Slot(index: 3))
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.gatherFor = .zero
         configuration.slotRange = 0..<10
         var machine = VoterMachine(configuration, scheme: scheme, me: me), now: UInt64 = 1_000
-        /// The others vote already from the second time on, and nobody answers whether all do.
+        /// Adopts a placement. From the second one on, the other peers report that they are already voting. Queries always fail.
         func enter(_ digest: UInt64) throws {
             let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: digest, ranks: 3)
             var effects: [VoterMachine.Effect] = []

@@ -6,7 +6,7 @@ import Testing
 import WireSamples
 
 @Suite struct SlotsSinceTests {
-    /// With more times than there is room for, none is told as an earlier one, and the latest are told as they are.
+    /// If there are too many distinct times, none is rounded down, and the latest ones stay exact.
     @Test(arguments: Seeds.chosen(1...20)) func earlyTimesAreRoundedUp(seed: UInt64) {
         var random = SeededRandom(seed: seed), times: [SlotsSince] = []
         let slots = (0..<100).compactMap(Slot.init(index:)).shuffled(using: &random)
@@ -18,9 +18,9 @@ import WireSamples
         }
     }
 
-    /// P forgot the slot once and voted in its list afterwards: a later time, for want of room, does not make it one that has forgotten that.
-    /// Only B's answer is left then, which is not enough.
-    @Test func aTimeThatWasRoundedUpIsNoForgetting() throws {
+    /// P discarded the slot and later voted on it. Rounding up the first time must not make P count as having discarded that list's data.
+    /// Only B's response then counts, which is not enough.
+    @Test func roundedUpTimeDoesNotCountAsDiscardingSlot() throws {
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 9, ranks: Placement.ranksMax)

@@ -2,11 +2,11 @@ import PeerCacheCore
 import PeerCacheSimulation
 import Testing
 
-/// Schedules in which stamps decide. A, B and C vote.
+/// Tests schedules whose outcome depends on the order of stamps. The voters are A, B and C.
 @Suite struct StampInterleavingTests {
     let a = 0, b = 1, c = 2
 
-    /// Three voters, of which all hold 1.
+    /// Returns three voters that all store the value 1.
     private func stage(_ mutant: QuorumScenario.Mutant?, offsets: [UInt64] = [0, 0, 0]) throws -> QuorumStage {
         var stage = try QuorumStage(offsets: offsets, mutant: mutant)
         stage.table([a, b, c])
@@ -16,8 +16,8 @@ import Testing
         return stage
     }
 
-    /// The clock of the first writer is ahead. Random search: seed 13.
-    @Test func aWriterWithASlowClockMintsAboveTheFastOne() throws {
+    /// The first writer's clock is ahead. The random search finds this with seed 13.
+    @Test func writerWithSlowClockMintsStampAboveEarlierWrite() throws {
         try expectHarm(of: .onePhaseStamp) { mutant in
             var stage = try stage(mutant)
             stage.setOffset(400, of: a)
@@ -30,8 +30,8 @@ import Testing
         }
     }
 
-    /// A write that is tried again is the same write. Random search: seed 29.
-    @Test func aWriteThatIsTriedAgainKeepsItsStamp() throws {
+    /// The random search finds this with seed 29.
+    @Test func retriedWriteKeepsItsStamp() throws {
         try expectHarm(of: .restampOnRefusal) { mutant in
             var stage = try stage(mutant)
             let write = stage.set(2, at: a, asking: [a, b], reaching: [b])
@@ -46,9 +46,9 @@ import Testing
         }
     }
 
-    /// Random search: seed 1,229 for both.
+    /// The random search finds both mutants with seed 1,229.
     @Test(arguments: [QuorumScenario.Mutant.noWriteBack, .lateWriteBack])
-    func whatOneReadReturnedTheNextReturnsToo(_ mutant: QuorumScenario.Mutant) throws {
+    func laterReadNeverReturnsOlderValue(_ mutant: QuorumScenario.Mutant) throws {
         try expectHarm(of: mutant) { mutant in
             var stage = try stage(mutant)
             stage.set(2, at: a, asking: [a, b], reaching: [a])
@@ -61,8 +61,8 @@ import Testing
         }
     }
 
-    /// Peers whose wall clocks say otherwise follow the reading of the one that is ahead.
-    @Test func anEntryIsOverForAllOnceOneReadingSaysSo() throws {
+    /// Peers with slower wall clocks adopt the clock reading of the peer that is ahead.
+    @Test func entryExpiresOnAllPeersOnceOneSeesItExpired() throws {
         var stage = try stage(nil, offsets: [2_000, 0, 0])
         stage.set(2, at: a, asking: [a, b], reaching: [a, b, c], ttlMilliseconds: 1_024)
         #expect(stage.get(at: b, from: [b, c]) == .hit(2))
@@ -72,8 +72,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// A process that follows on one whose clock was ahead mints above it, under another tag.
-    @Test func aSuccessorWithAnEarlierClockMintsAboveItsPredecessor() throws {
+    /// The new process also uses a different origin tag in its stamps.
+    @Test func successorWithSlowerClockMintsStampAboveItsPredecessor() throws {
         var stage = try stage(nil, offsets: [5_000, 0, 0])
         let before = stage.guardStamp(b)
         stage.crash(a)
@@ -85,7 +85,7 @@ import Testing
         #expect(stage.get(at: b, from: [b, c]) == .hit(2))
     }
 
-    @Test func aWriteOfUnknownEndMayShowLater() throws {
+    @Test func indeterminateWriteMayBecomeVisibleLater() throws {
         var stage = try stage(nil)
         stage.giveUp(stage.set(2, at: a, asking: [a, b], reaching: [a]))
         #expect(stage.get(at: c, from: [b, c]) == .hit(1))
@@ -94,8 +94,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// C takes a removal in, acks and dies; its successor learns from A and B, which have not heard of it. The ack is on its way.
-    @Test func theAckOfADeadProcessDoesNotCount() throws {
+    /// C stores a removal and dies while its acknowledgement is in flight. Its successor merges from A and B, which lack the removal.
+    @Test func acknowledgementFromDeadProcessDoesNotCount() throws {
         try expectHarm(of: .acksSurviveRestart) { mutant in
             for (a, b, c) in orders(a, b, c) {
                 var stage = try stage(mutant)
@@ -116,7 +116,7 @@ import Testing
     }
 }
 
-/// Runs a schedule with the code as it is, which must be harmless, and with a mistake, which must be found.
+/// Runs a schedule twice, and expects a violation with the mutant and none without it.
 func expectHarm(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant?) throws -> String?) throws {
     let problem = try play(nil)
     #expect(problem == nil)
@@ -124,5 +124,5 @@ func expectHarm(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant
     #expect(harm != nil, "\(mutant) does no harm")
 }
 
-/// The roles in each order: some schedules depend on who is asked first.
+/// Returns every permutation of three roles, because some schedules depend on which peer is contacted first.
 func orders(_ a: Int, _ b: Int, _ c: Int) -> [(Int, Int, Int)] { [(a, b, c), (a, c, b), (b, a, c), (b, c, a), (c, a, b), (c, b, a)] }

@@ -2,11 +2,11 @@ import PeerCacheProtocol
 import PeerCacheSimulation
 import Testing
 
-/// Schedules in which the voters change.
+/// Tests schedules in which the voters change.
 @Suite struct SuccessionInterleavingTests {
     let a = 0, b = 1, c = 2, d = 3, e = 4
 
-    /// The voters, by default A, B and C, vote and hold 1; others are there.
+    /// Returns a cluster in which `voters` (by default A, B and C) are voting and store the value 1. The other peers are not members yet.
     private func stage(_ peers: Int, _ mutant: QuorumScenario.Mutant? = nil, voters: [Int] = [0, 1, 2]) throws -> QuorumStage {
         var stage = try QuorumStage(offsets: Array(repeating: 0, count: peers), minimumPeers: 3, mutant: mutant)
         stage.table(voters)
@@ -16,7 +16,7 @@ import Testing
         return stage
     }
 
-    /// C has missed a write, A dies, and a read asks C and the successor of A.
+    /// Runs a schedule in which C misses a write, A dies, and a read queries C and A's successor.
     private func violation(afterDeathOf a: Int, _ b: Int, _ c: Int, _ mutant: QuorumScenario.Mutant?) throws -> String? {
         var stage = try stage(3, mutant)
         stage.set(2, at: a, asking: [a, b])
@@ -30,7 +30,7 @@ import Testing
         return stage.violation
     }
 
-    @Test func aCallerOfAnotherPlacementIsRefused() throws {
+    @Test func requestWithDifferentPlacementIsRejected() throws {
         var stage = try stage(4)
         stage.table([a, b, d])
         stage.settle([a, b, d])
@@ -41,20 +41,20 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// Random search: seed 1.
-    @Test func aPeerWithoutAnythingDoesNotVoteAtOnce() throws {
+    /// The random search finds this with seed 1.
+    @Test func emptyPeerDoesNotVoteImmediately() throws {
         try expectHarm(of: .votesAtOnce) { mutant in try violation(afterDeathOf: a, b, c, mutant) }
     }
 
-    @Test func aPeerThatLostAllLearnsFromMoreThanOne() throws {
+    @Test func emptyPeerMergesFromMoreThanOneVoter() throws {
         try expectHarm(of: .syncFromOne) { mutant in
-            // Who is asked first matters.
+            // The outcome depends on which peer is contacted first.
             try orders(a, b, c).compactMap { a, b, c in try violation(afterDeathOf: a, b, c, mutant) }.first
         }
     }
 
-    /// Both sides of a division agree among themselves. Random search: seed 25.
-    @Test func aSideWithoutEnoughOfTheFormerVotersDoesNotVote() throws {
+    /// Each side of a partition agrees on its own placement. The random search finds this with seed 25.
+    @Test func partitionWithTooFewFormerVotersDoesNotVote() throws {
         try expectHarm(of: .placementCheckOnly) { mutant in
             var stage = try stage(5, mutant)
             stage.table([a, d, e])
@@ -65,8 +65,8 @@ import Testing
         }
     }
 
-    /// Three of five former voters have left their list, and the other two have completed a write there.
-    @Test func aMajorityOfTheFormerVotersIsNotEnoughWhereFewerCanWrite() throws {
+    /// Three of five former voters leave their list, but only the other two have the last completed write.
+    @Test func majorityOfFormerVotersIsNotEnoughIfMinorityCanWrite() throws {
         try expectHarm(of: .sealQuorumIsMajority) { mutant in
             let scheme = try #require(QuorumScheme(copies: 5, readFrom: 4, ackedBy: 2))
             var stage = try QuorumStage(offsets: Array(repeating: 0, count: 7), scheme: scheme, minimumPeers: 5, mutant: mutant)
@@ -83,8 +83,8 @@ import Testing
         }
     }
 
-    /// B comes straight from a list that others have left since, and only C knows it.
-    @Test func whoeverWasAskedToLeaveAListTellsWhatCameAfterIt() throws {
+    /// B skips a placement in which other peers have voted, and only C can report that placement's list.
+    @Test func sealedVoterReportsListOfPeerThatSealedIt() throws {
         try expectHarm(of: .openListsKept) { mutant in
             let order = try QuorumStage.order(of: 6)
             let (a, b, c, d, e, f) = (order[0], order[1], order[5], order[2], order[3], order[4])
@@ -101,8 +101,8 @@ import Testing
         }
     }
 
-    /// D joins and leaves, and C hears of neither.
-    @Test func thePlacementOfTheSameMembersIsAnotherOne() throws {
+    /// D joins and leaves, and C misses both changes.
+    @Test func returningToSameMembersGivesDifferentPlacement() throws {
         try expectHarm(of: .idWithoutHistory) { mutant in
             let order = try QuorumStage.order(of: 4)
             let (a, b, c, d) = (order[0], order[1], order[3], order[2])
@@ -118,8 +118,8 @@ import Testing
         }
     }
 
-    /// D was in a list and heard nothing of what was known before it.
-    @Test func aPeerThatKnewNothingDoesNotSpeakForItsList() throws {
+    /// D is listed as a voter, but never receives the earlier writes.
+    @Test func peerWithoutDataDoesNotVouchForItsList() throws {
         try expectHarm(of: .nonVotersSpeak) { mutant in
             var stage = try stage(5, mutant)
             stage.set(2, at: a, asking: [a, c])
@@ -134,8 +134,8 @@ import Testing
         }
     }
 
-    /// D comes straight from a list of long ago into one of which it hears nothing: what came between is not known to it.
-    @Test func aPeerThatDidNotVoteDoesNotSpeakForWhatCameBeforeItsList() throws {
+    /// D goes directly from an old list to one in which it never votes, so it lacks the writes made in between.
+    @Test func nonVoterDoesNotVouchForEarlierLists() throws {
         let order = try QuorumStage.order(of: 6)
         let (a, b, c, d, e, f) = (order[0], order[1], order[2], order[3], order[4], order[5])
         var stage = try QuorumStage(offsets: Array(repeating: 0, count: 6), minimumPeers: 3)
@@ -156,8 +156,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// D joins and has heard of nothing when B is lost: A and C still know all.
-    @Test func oneLossWhileAPeerJoinsDoesNotSilenceTheSlot() throws {
+    /// B crashes before the joining peer D has received any data. A and C together still have every write.
+    @Test func slotStaysAvailableAfterOneCrashDuringJoin() throws {
         let order = try QuorumStage.order(of: 4)
         let (a, b, c, d) = (order[3], order[1], order[2], order[0])
         var stage = try QuorumStage(offsets: Array(repeating: 0, count: 4), minimumPeers: 3)
@@ -176,8 +176,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// A and B stay voters of a smaller list, of which fewer are asked afterwards.
-    @Test func aSmallerListKnowsAllThatTheLargerOneKnew() throws {
+    /// A and B remain voters in a smaller list, whose successors need to seal fewer peers.
+    @Test func smallerListInheritsAllWritesOfLargerList() throws {
         let scheme = try #require(QuorumScheme(copies: 5, readFrom: 3, ackedBy: 3))
         let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
         var stage = try QuorumStage(offsets: Array(repeating: 0, count: 6), scheme: scheme, minimumPeers: 3)
@@ -198,8 +198,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// P knows all of what came before, alone in a smaller list; whoever asks it later must hear that it voted in the larger one.
-    @Test func aPeerThatKnowsAllStillTellsWhereItVoted() throws {
+    /// P is the only voter of a smaller list, and has every earlier write. It must still report that it voted in the larger list.
+    @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
         let scheme = try #require(QuorumScheme(copies: 5, readFrom: 3, ackedBy: 3))
         let order = try QuorumStage.order(of: 10)
         let (p, q, r, s, t) = (order[0], order[1], order[2], order[3], order[4])
@@ -223,8 +223,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// C is cut off while others take over and all vote, so that A and B forget: C alone still names the list of the three.
-    @Test func whoeverWasCutOffWhileAllVotedDoesNotSilenceTheSlot() throws {
+    /// C is partitioned while D, E and F take over, after which A and B discard the slot. Only C still reports the original list.
+    @Test func slotStaysAvailableWhenVoterReturnsAfterHandoff() throws {
         let order = try QuorumStage.order(of: 6)
         let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
         var stage = try stage(6, voters: [a, b, c])
@@ -241,8 +241,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// A, B and C once forgot the slot and vote on it again; C is cut off while D votes in its stead.
-    @Test func whoeverForgotLongAgoDoesNotSilenceTheSlot() throws {
+    /// A, B and C discard the slot and later vote on it again. C is then partitioned while D votes in its place.
+    @Test func slotStaysAvailableIfVotersDiscardedItEarlier() throws {
         let order = try QuorumStage.order(of: 7)
         let (a, b, c, d) = (order[3], order[4], order[5], order[6])
         var stage = try stage(7, voters: [a, b, c])
@@ -267,8 +267,8 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// C was cut off while all others of its list left for good and a new list voted.
-    @Test func whoeverComesBackAfterAllOthersAreGoneDoesNotSilenceTheSlot() throws {
+    /// While C is partitioned, a new list starts voting and the other voters of C's list crash.
+    @Test func slotStaysAvailableWhenLastVoterOfOldListReturns() throws {
         let order = try QuorumStage.order(of: 6)
         let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
         var stage = try stage(6, voters: [a, b, c])
@@ -284,15 +284,15 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// A forgot the slot when D, E and F voted, and was cut off while others took over from those.
-    @Test func whoeverNamesSuccessorsThatAreGoneDoesNotSilenceTheSlot() throws {
+    /// A voter discards the slot once the second list is voting, and is partitioned while a third list takes over from the second.
+    @Test func slotStaysAvailableWhenPeerReportsDepartedSuccessors() throws {
         let order = try QuorumStage.order(of: 9)
         let (one, two, three) = (Array(order[3...5]), Array(order[0...2]), Array(order[6...8]))
         var stage = try stage(9, voters: one)
         stage.table(one + two)
         for _ in 0..<2 { stage.settle(one + two) }
         #expect(!one.contains { stage.held($0) != nil })
-        // The others of the first list go, then those of the second one, one after another.
+        // The other voters of the first list crash, followed by those of the second list, one at a time.
         stage.crash(one[1])
         stage.crash(one[2])
         var members = two + three
@@ -315,13 +315,13 @@ import Testing
         #expect(stage.violation == nil)
     }
 
-    /// As above, and whoever took over is cut off now: C holds what was overwritten since.
-    @Test func whoeverForgotSpeaksOnlyBesideThoseThatTookOver() throws {
+    /// A and B discard the slot, and their successors are then partitioned away. C still has a value that has since been overwritten.
+    @Test func peerThatDiscardedSlotCountsOnlyTogetherWithItsSuccessors() throws {
         try expectHarm(of: .forgetsSuccessors) { mutant in
             let order = try QuorumStage.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
-            // The second time they hear of it only that all vote, and there is no list left that they would name.
+            // In the second placement, A and B only learn that all voters are voting, so they have no old list left to report.
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
                 for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
@@ -335,8 +335,8 @@ import Testing
         }
     }
 
-    /// As above, and A has been asked to leave the list of the three once more: that it is in it again says nothing of what it forgot.
-    @Test func whoeverForgotAndIsAskedAgainDoesNotSpeakForWhatItForgot() throws {
+    /// A discards the slot, and is later sealed again as one of the original voters. Being listed again does not restore its data.
+    @Test func peerThatDiscardedSlotDoesNotVouchForItWhenSealedAgain() throws {
         try expectHarm(of: .forgetsSuccessors) { mutant in
             let order = try QuorumStage.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
@@ -357,8 +357,8 @@ import Testing
         }
     }
 
-    /// S and T still have what they had in the list of before, but A, B and C, who came after them, have forgotten who came then.
-    @Test func whoeverForgotTellsWhoTookOver() throws {
+    /// The first list's voters still have their old data. The second list's voters have discarded the slot, and must report the third list.
+    @Test func peerThatDiscardedSlotReportsItsSuccessors() throws {
         try expectHarm(of: .forgetsSuccessors) { mutant in
             let order = try QuorumStage.order(of: 9)
             let (one, two, three) = (Array(order[6...8]), Array(order[3...5]), Array(order[0...2]))
@@ -381,8 +381,8 @@ import Testing
         }
     }
 
-    /// All that is known to A, B and C is that others took over; and those still vote, elsewhere.
-    @Test func aClusterThatKnowsOfVotesDoesNotBeginAnew() throws {
+    /// A, B and C know only that other peers took over. Those peers are still voting on the other side of a partition.
+    @Test func clusterThatKnowsOfEarlierVotesDoesNotBootstrapAgain() throws {
         let order = try QuorumStage.order(of: 6)
         let (a, b, c, d, e, f) = (order[3], order[4], order[5], order[0], order[1], order[2])
         var stage = try stage(6, voters: [a, b, c])

@@ -2,9 +2,9 @@ import PeerCacheCore
 import PeerCacheProtocol
 import Testing
 
-/// Placement changes that follow each other closely must not multiply the voters' work.
+/// Rapid placement changes must not multiply the voters' work.
 @Suite struct VoterPacingTests {
-    /// One voter of three, with a single slot.
+    /// Drives one of three voters, which manages a single slot.
     private struct Voter {
         let ids = (1...6).map { PeerID(high: $0, low: $0) }
         var machine: VoterMachine

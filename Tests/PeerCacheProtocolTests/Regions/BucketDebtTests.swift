@@ -5,7 +5,7 @@ import Testing
 @Suite struct BucketDebtTests {
     private func buckets(_ indices: Int...) -> BucketSet { BucketSet(indices.compactMap { BucketIndex(index: $0) }) }
 
-    @Test func setsTravelAsTheyAre() throws {
+    @Test func bucketSetRoundTripsAndSupportsSetOperations() throws {
         var set = buckets(0, 7, 8, 4_711, BucketIndex.count - 1)
         #expect(set.buckets.map(\.index).sorted() == [0, 7, 8, 4_711, BucketIndex.count - 1] && set.count == 5)
         let bytes = set.bytes
@@ -17,15 +17,15 @@ import Testing
         #expect(set.count == 6 && BucketSet.all.count == BucketIndex.count && BucketSet().isEmpty)
     }
 
-    /// The databases of the other region may have heard of the writes as late as its caches.
-    @Test func whatWasToldLateIsToldOnceMore() {
+    /// The other region's databases may have received the writes just as late as its caches.
+    @Test func delayedInvalidationIsRepeated() {
         var debt = BucketDebt()
         #expect(debt.take(at: 0) == nil && debt.oldest == nil)
         debt.owe(buckets(1), at: 1_000)
         debt.owe(buckets(2), at: 50_000)
         #expect(debt.oldest == 1_000)
         #expect(debt.take(at: 61_000) == buckets(1, 2))
-        // One thing at a time.
+        // Only one request is in flight at a time.
         debt.owe(buckets(3), at: 61_000)
         #expect(debt.take(at: 61_000) == nil && debt.oldest == 1_000 && debt.all == buckets(1, 2, 3))
         debt.putBack(at: 61_000)
@@ -34,13 +34,13 @@ import Testing
         debt.told(at: 61_000, lag: 5_000)
         #expect(debt.oldest == nil && debt.all == buckets(1, 2, 3))
         #expect(debt.take(at: 120_999) == nil)
-        // New ones go along, and have a second time of their own.
+        // New buckets are sent with the repeats that are due, and get their own repeat time.
         debt.owe(buckets(4), at: 121_000)
         #expect(debt.take(at: 121_000) == buckets(1, 2, 3, 4))
         debt.told(at: 121_000, lag: 5_000)
         #expect(debt.all == buckets(4) && debt.take(at: 125_999) == nil)
         #expect(debt.take(at: 126_000) == buckets(4))
-        // What comes meanwhile has its own time.
+        // A repeat that is scheduled while a request is in flight keeps its own time.
         debt.tellAgain(buckets(5), late: 10_000, lag: 5_000, at: 126_000)
         debt.putBack(at: 126_000)
         #expect(debt.take(at: 126_000) == buckets(4))
@@ -52,7 +52,7 @@ import Testing
         #expect(debt.all.isEmpty && debt.take(at: 1 << 50) == nil)
     }
 
-    @Test func copiesAreRememberedFor15SecondsOrWhileARegionIsAway() throws {
+    @Test func replicatedWritesAreTrackedFor15SecondsOrWhileRegionIsUnreachable() throws {
         var recent = RecentCopies()
         recent.tick(at: 100_000, isHeld: false)
         let bucket = try #require(BucketIndex(index: 5)), slot = try #require(Slot(index: 0)), owner = PeerID(high: 0, low: 1)

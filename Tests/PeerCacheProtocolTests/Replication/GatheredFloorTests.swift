@@ -3,12 +3,13 @@ import PeerCacheProtocol
 import PeerCacheStore
 import Testing
 
-/// Pages of a slot that a peer holds for one cache and gathers for another. The two are told apart, on both sides.
+/// Tests transfers of a slot that a peer already has for one cache and is still fetching for another. Both the source and the target must
+/// keep the two caches' watermarks separate.
 @Suite struct GatheredFloorTests {
     private let (source, target): (StoreFixture, StoreFixture)
-    /// Caches of few and of many copies, at both ends.
+    /// A cache with few replicas and one with many, both registered in both stores.
     private let few = CacheIndex(0), many: CacheIndex
-    /// Of the first and of the second cache, in one bucket.
+    /// `key` belongs to the cache `few` and `other` to the cache `many`. They are in the same bucket.
     private let key: TestKey
     private let other: TestKey
 
@@ -23,7 +24,7 @@ import Testing
         self.other = other
     }
 
-    /// A key of the same bucket.
+    /// Returns another key in the same bucket.
     private static func neighbour(of key: TestKey, _ name: String, _ fixture: StoreFixture) -> TestKey {
         var number = 0
         while true {
@@ -37,7 +38,7 @@ import Testing
         fixture.store.raiseFloor(of: key.id.bucket, to: StoreFixture.stamp(milliseconds)) { _ in .zero }
     }
 
-    /// Takes in what the source has, as one of several sources.
+    /// Merges the source's entries into the target, as if it were one of several sources.
     private func takeIn(isConcerned: @escaping (CacheIndex) -> Bool = { _ in true }) throws {
         let request = PullRequest(slots: [source.slot], bucket: 0)
         let page = try #require(source.store.page(request, now: StoreFixture.now) { $0 == CacheIndex(0) ? [0] : [1] })
@@ -48,8 +49,8 @@ import Testing
         #expect(result.refused == 0)
     }
 
-    /// What it dropped of the others took nothing from the cache that it gathers.
-    @Test func whatTheSourceDroppedBeforeSaysNothingOfWhatItGathers() throws {
+    /// The earlier watermark comes from other caches, so it cannot cover any entry of the cache that the source is fetching.
+    @Test func earlierWatermarkDoesNotApplyToCacheThatSourceIsFetching() throws {
         raiseFloor(source, to: 100)
         source.store.enter(source.slot, [few])
         target.apply(key, StoreFixture.stamp(5))
@@ -58,8 +59,8 @@ import Testing
         #expect(target.held(key) != nil && target.held(other) == nil)
     }
 
-    /// What it dropped of one of two that it gathers counts for that one, also when the older content comes later.
-    @Test(arguments: [true, false]) func whatTheSourceDropsWhileItGathersCounts(isOldThere: Bool) throws {
+    /// The source is fetching two caches. A drop applies only to its own cache, even if the older value reaches the target later.
+    @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(isOldThere: Bool) throws {
         source.store.enter(source.slot, [few, many])
         target.store.enter(target.slot, [few, many])
         source.apply(key, StoreFixture.stamp(10))
@@ -72,15 +73,15 @@ import Testing
         #expect(target.guardStamp(other) == StoreFixture.stamp(5))
     }
 
-    /// A source that is in the slot's list for one of the caches only.
-    @Test func whatTheSourceDoesNotSpeakForStays() throws {
+    /// The source replicates the slot for only one of the two caches.
+    @Test func entriesAreKeptIfSourceIsNotAuthoritativeForTheirCache() throws {
         target.store.enter(target.slot, [few, many])
         raiseFloor(source, to: 100)
         target.apply(key, StoreFixture.stamp(5))
         target.apply(other, StoreFixture.stamp(5))
         try takeIn { [many] in $0 == many }
         #expect(target.held(key) != nil && target.held(other) == nil)
-        // And what another source has of it is taken.
+        // Entries of that cache from another source are still accepted.
         let late = Self.neighbour(of: key, "late", source)
         #expect(target.apply(late, StoreFixture.stamp(5)) == .stored)
     }

@@ -14,13 +14,13 @@ struct MachineCluster {
     var copies: [Int]
     /// Calls that have not been delivered yet.
     var calls: [Call] = []
-    /// The pages that have been delivered.
+    /// The transfer batches that have been delivered.
     var pages: [(from: Int, to: Int, slots: [Slot], modes: [Slot: PageMode])] = []
-    /// The store changes that each peer has been told to make.
+    /// The store changes that each machine has requested.
     var changes: [(peer: Int, change: ReplicaMachine.StoreChange)] = []
     /// Calls to these peers stay in ``calls``.
     var unresponsive: Set<Int> = []
-    /// These peers answer as a5176cb does, without a report.
+    /// These peers respond without a report, like those of commit a5176cb.
     var legacy: Set<Int> = []
     private(set) var placement = Placement.empty
     private var availabilities: [[SlotAvailability]]
@@ -57,7 +57,7 @@ struct MachineCluster {
         }
     }
 
-    /// Tells the placed and the leaving peers of a new placement. Peers with higher numbers have started later.
+    /// Gives a new placement to the placed and the leaving peers. Peers with higher numbers have later start times.
     mutating func place(_ placed: [Int], leaving: [Int] = [], voters: Int = 0) throws {
         let members = placed.map { PlacementMember(id: ids[$0], started: UInt64($0 + 1)) }, present = (placed + leaving).sorted()
         placement = try Placement.build(members: members, digest: placement.digest + 1, ranks: 7)

@@ -8,7 +8,7 @@ import Testing
 
     private func id(_ number: Int) -> PeerID { PeerID(high: UInt64(number), low: UInt64(number)) }
 
-    /// Members 1 to `count`. Those in `gone` have left, or have died of the given cause.
+    /// Returns a view with members 1 to `count`. Those in `gone` have died of `cause`, or have left if it is `nil`.
     private func view(_ count: Int, gone: [Int] = [], cause: DeathCause? = .silent) -> MembershipView {
         let members = (1...count).map { number in
             let record = MemberRecord(id: id(number), address: PeerAddress(host: "127.0.0.1", port: 1))

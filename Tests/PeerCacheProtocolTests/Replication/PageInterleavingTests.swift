@@ -3,7 +3,7 @@ import PeerCacheProtocol
 import PeerCacheStore
 import Testing
 
-/// Schedules in which pages, repairs and late copies meet: two stores and what goes between them.
+/// Tests races between transfer batches, repairs and late writes, using a source store and a target store.
 @Suite struct PageInterleavingTests {
     private let (source, target): (StoreFixture, StoreFixture)
     private let key: TestKey
@@ -29,7 +29,7 @@ import Testing
         }
     }
 
-    @Test func aPageThatComesAfterALiveWriteChangesNothing() throws {
+    @Test func batchDoesNotOverwriteNewerWrite() throws {
         source.apply(key, StoreFixture.stamp(5))
         let page = try page(source)
         target.apply(key, StoreFixture.stamp(9))
@@ -37,8 +37,8 @@ import Testing
         #expect(target.held(key)?.stamp == StoreFixture.stamp(9))
     }
 
-    /// The removal is collected before the page is made; the page brings the floor.
-    @Test func aLateCopyAfterThePageIsForgotten() throws {
+    /// The tombstone is evicted before the batch is built, so the batch carries only the watermark.
+    @Test func watermarkFromBatchRejectsLateWrite() throws {
         source.applyTombstone(key, StoreFixture.stamp(9))
         #expect(source.drop(key))
         try takeIn(try page(source))
@@ -46,8 +46,7 @@ import Testing
         #expect(target.held(key) == nil)
     }
 
-    /// What one holder dropped does not come back from the other.
-    @Test func whatWasDroppedIsNotRepaired() throws {
+    @Test func repairDoesNotRestoreDroppedEntry() throws {
         source.apply(key, StoreFixture.stamp(5))
         target.apply(key, StoreFixture.stamp(5))
         #expect(target.drop(key))
@@ -58,8 +57,8 @@ import Testing
         #expect(target.held(key) == nil && source.held(key) != nil)
     }
 
-    /// A slot that comes back begins without the floors that would refuse everything.
-    @Test func aSlotThatWasLostAndGainedStartsAnew() throws {
+    /// The old watermarks would otherwise reject the transferred entries.
+    @Test func regainedSlotStartsWithoutWatermarks() throws {
         target.apply(key, StoreFixture.stamp(9))
         #expect(target.drop(key))
         target.store.forget(target.slot)
@@ -69,8 +68,8 @@ import Testing
         #expect(target.held(key)?.stamp == StoreFixture.stamp(5))
     }
 
-    /// The new owner mints above what the former one minted, whose clock was ahead and came with its answer to the claim.
-    @Test func theClockOfTheFormerOwnerIsMergedBeforeTheFirstMint() {
+    /// The former owner's clock is ahead. Its report carries that clock, so the new owner's stamps are still higher.
+    @Test func newOwnerMergesFormerOwnersClockBeforeFirstStamp() {
         var former = HybridLogicalClock(), next = HybridLogicalClock()
         let wall = StoreFixture.milliseconds
         let before = Stamp(clock: former.mint(above: 0, wallMilliseconds: wall + 400), origin: 2)
@@ -80,7 +79,7 @@ import Testing
         #expect(target.apply(key, before) == .superseded)
     }
 
-    @Test func aPageThatComesAfterRemoveAllBringsNothingBack() throws {
+    @Test func batchDoesNotUndoRemoveAll() throws {
         source.apply(key, StoreFixture.stamp(5))
         let page = try page(source)
         target.store.raiseCacheFloor(target.cache, to: StoreFixture.stamp(9))

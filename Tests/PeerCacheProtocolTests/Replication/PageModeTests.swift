@@ -3,7 +3,7 @@ import PeerCacheProtocol
 import PeerCacheStore
 import Testing
 
-/// How a transferred page is combined with the local entries.
+/// Tests how a transfer batch is combined with the local entries.
 @Suite struct PageModeTests {
     private let (source, target): (StoreFixture, StoreFixture)
     private let key: TestKey
@@ -15,7 +15,7 @@ import Testing
 
     private func stamp(_ milliseconds: Int) -> Stamp { StoreFixture.stamp(milliseconds) }
 
-    /// Returns a key in the bucket of `key`. Pages list keys with higher numbers later.
+    /// Returns a key in the bucket of `key`. Batches list keys with higher numbers later.
     private func neighbour(_ number: UInt8) -> TestKey {
         TestKey("\(number)", hash: (key.id.hash >> 47) << 47 | UInt64(number) << 32, cache: key.id.cache)
     }
@@ -117,7 +117,8 @@ import Testing
         #expect(target.held(key) == nil)
     }
 
-    /// The source has dropped a newer value, for example because it expired. The tombstone would admit the writes between the two.
+    /// The source has dropped a newer value, for example because it expired. Keeping the tombstone would admit writes between the two
+    /// stamps.
     @Test func replacementDiscardsTombstoneBelowSourcesWatermark() throws {
         target.applyTombstone(key, stamp(5))
         source.apply(key, stamp(20))

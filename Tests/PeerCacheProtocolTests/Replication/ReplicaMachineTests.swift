@@ -3,7 +3,7 @@ import PeerCacheProtocol
 import Testing
 
 @Suite struct ReplicaMachineTests {
-    /// A cluster of `placed` settled peers, with one more that has not joined yet.
+    /// Returns a cluster of `placed` settled peers, with one more that has not joined yet.
     private func settled(_ placed: Int, copies: [Int]) throws -> MachineCluster {
         var cluster = MachineCluster(peers: placed + 1, copies: copies)
         try cluster.place(Array(0..<placed))
@@ -118,7 +118,7 @@ import Testing
         #expect(cluster.availability(of: slot, at: successor) == .owner)
     }
 
-    /// A join during another transfer once split the batches into single slots.
+    /// A join during another transfer must not split the batches into single slots.
     @Test func batchesStayFullWhenSlotsHaveDifferentModes() throws {
         var cluster = try settled(3, copies: [2, 3])
         cluster.unresponsive = [0]
@@ -168,7 +168,7 @@ import Testing
         if hasLapsed {
             cluster.handle(.authority(.lapsed), at: 0)
         } else {
-            // The owner has declared the other peer dead too, and serves until that one has reported.
+            // The owner has declared the other peer dead too, and keeps serving until that peer has reported.
             try cluster.place([0])
         }
         try cluster.place([0, 1])
@@ -199,7 +199,7 @@ import Testing
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.dirtyCount == 0 })
     }
 
-    @Test func replicaOfTheSameTermIsToldWhileTheTakeoverWaitsForAnotherMember() throws {
+    @Test func replicaOfSameTermIsMarkedStaleWhileTakeoverWaitsForAnotherMember() throws {
         var cluster = try settled(3, copies: [2])
         let slot = try #require(cluster.slots(ownedBy: 0).first { cluster.placement.peers(of: $0, copies: 2).last == cluster.ids[1] })
         cluster.handle(.authority(.lapsed), at: 0)
@@ -293,7 +293,7 @@ import Testing
         }
     }
 
-    @Test func lastPeerOwesNothingWhenItLeaves() throws {
+    @Test func lastPeerHasNothingToHandOffWhenItLeaves() throws {
         var cluster = try settled(1, copies: [2])
         try cluster.place([], leaving: [0])
         #expect(cluster.machines[0].owedCount == 0 && cluster.servedCount(at: 0) == 0)
@@ -316,7 +316,7 @@ import Testing
         #expect(repairs == 2)
     }
 
-    @Test func votersCompareWhatTheyVoteOn() throws {
+    @Test func antiEntropyComparesEveryPairOfVoters() throws {
         var cluster = MachineCluster(peers: 4, copies: []), compared: [Slot: Set<[PeerID]>] = [:]
         try cluster.place([0, 1, 2, 3], voters: 3)
         let ids = cluster.ids

@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheProtocol
 import Testing
 
-/// Takeovers that a slow replica or another membership change interrupts.
+/// Tests takeovers that are delayed by a slow replica or interrupted by another membership change.
 @Suite struct SlowTakeoverTests {
     /// The late replica may have the only copy of a write that the crashed owner acknowledged.
     @Test(arguments: [false, true]) func successorOfCrashedOwnerWaitsForLateReplica(reportsInTime: Bool) throws {

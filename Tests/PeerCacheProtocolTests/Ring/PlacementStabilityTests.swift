@@ -3,20 +3,21 @@ import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
 
-/// What one peer's join or leave moves. Each case draws member sets and takes out one member of each; the bars hold for the worst set.
+/// Tests how many slots move when one peer joins or leaves. Each case removes one member from several random member sets, and the limits
+/// must hold for every set.
 @Suite struct PlacementStabilityTests {
     struct Bars: Sendable, CustomTestStringConvertible {
         var peers: Int
-        /// Most owned slots that change hands, in units of one peer's fair share.
+        /// The maximum number of slots that change owners, as a multiple of one peer's fair share.
         var movedMax: Double
-        /// Least share of a removed peer's slots that go to the holder of their first copy.
+        /// The minimum fraction of the removed peer's slots that go to their first replica.
         var promotedMin: Double
-        /// Member sets: in debug builds, which are some 20 times slower, and in others.
+        /// The number of member sets to try. Debug builds try fewer, because they are about 20 times slower.
         var sets: (debug: Int, release: Int)
         var testDescription: String { "\(peers) peers" }
     }
 
-    /// With 100 peers one has 164 slots, so a few slots turned away show.
+    /// The limits are looser for large clusters. With 100 peers, each has only 164 slots, so even a few displaced slots are noticeable.
     static let bars = [
         Bars(peers: 3, movedMax: 1.15, promotedMin: 0.99, sets: (8, 40)),
         Bars(peers: 5, movedMax: 1.15, promotedMin: 0.99, sets: (6, 40)),
@@ -27,7 +28,7 @@ import Testing
     ]
 
     @Test(arguments: bars)
-    func oneLeaveOrJoinMovesLittle(_ bars: Bars) throws {
+    func oneLeaveOrJoinMovesFewSlots(_ bars: Bars) throws {
         #if DEBUG
         let sets = bars.sets.debug
         #else
@@ -43,17 +44,16 @@ import Testing
         }
     }
 
-    /// A peer that joins takes slots over; who owned them stays as a holder, so nearly no key has to be loaded again.
-    @Test func previousOwnersStayAsHolders() throws {
+    /// When a joining peer takes over slots, their previous owners remain replicas, so almost no key has to be loaded again.
+    @Test func previousOwnersRemainReplicas() throws {
         var random = SeededRandom(seed: 21)
         let members = PlacementMember.drawn(10, from: &random)
         let change = try Change(members, without: members[3].id, copies: 2)
         #expect(change.keptByPreviousOwner >= 0.99, "seed 21")
     }
 
-    /// With zones a neighbour of the removed peer's zone may be next in line. The copy's holder still holds the slot, though not always as
-    /// its owner.
-    @Test func copiesSurviveInOtherZones() throws {
+    /// With zones, the successor may be in the removed peer's zone. The first replica still keeps the slot, but does not always own it.
+    @Test func replicasInOtherZonesKeepTheirSlots() throws {
         var random = SeededRandom(seed: 22)
         let members = PlacementMember.drawn(9, zones: 3, from: &random)
         let change = try Change(members, without: members[4].id, copies: 2)
@@ -62,22 +62,22 @@ import Testing
     }
 }
 
-/// The placement with one peer and without it: read forwards a leave, backwards a join.
+/// Compares the placements with and without one peer. The difference describes both that peer's departure and its join.
 private struct Change {
-    /// Slots with another owner, in units of the fair share of N peers.
+    /// The number of slots that change owners, as a multiple of the fair share among N peers.
     var moved = 0.0
-    /// Of the peer's own slots: the share whose first copy's holder owns them without the peer,
+    /// The fraction of the peer's slots whose first replica becomes the owner when the peer leaves.
     var promoted = 0.0
-    /// the share whose first copy's holder holds them without the peer,
+    /// The fraction of the peer's slots whose first replica remains a replica or the owner when the peer leaves.
     var copyKept = 0.0
-    /// and the share whose owner without the peer is a holder with it.
+    /// The fraction of the peer's slots whose previous owner remains a replica when the peer joins.
     var keptByPreviousOwner = 0.0
 
     init(_ members: [PlacementMember], without id: PeerID, copies: Int) throws {
         let with = try Placement.build(members: members, digest: 1, ranks: copies)
         let without = try Placement.build(members: members.filter { $0.id != id }, digest: 2, ranks: copies)
         let index = try #require(with.index(of: id))
-        // Indices behind the peer are one lower without it.
+        // Removing the peer shifts the later indices down by one.
         func rename(_ peer: UInt16) -> Int { Int(peer) < index ? Int(peer) : Int(peer) + 1 }
         var owned = 0.0
         for slot in Slot.all {
@@ -107,7 +107,7 @@ extension Placement {
 }
 
 extension PlacementMember {
-    /// Members with random ids and weights, spread over the zones evenly.
+    /// Returns members with random IDs and weights, spread evenly over the zones.
     static func drawn(_ count: Int, zones: Int = 1, weights: ClosedRange<Int> = 1...1, from random: inout SeededRandom) -> [PlacementMember]
     {
         (0..<count).map { number in

@@ -4,7 +4,7 @@ import PeerCacheTestTools
 import Testing
 
 @Suite struct PlacementTests {
-    /// Peers and ranks. Debug builds, some 20 times slower, leave cases out.
+    /// Pairs of peer count and rank count. Debug builds run fewer cases, because they are about 20 times slower.
     static var boundCases: [(Int, Int)] {
         #if DEBUG
         [(3, 3), (4, 3), (8, 7), (16, 3), (100, 2), (1000, 2)]
@@ -13,7 +13,7 @@ import Testing
         #endif
     }
 
-    @Test func theOrderOfArrivalDecidesNothing() throws {
+    @Test func memberOrderDoesNotAffectPlacement() throws {
         let seed: UInt64 = 11
         var random = SeededRandom(seed: seed)
         for count in [1, 7, 30] {
@@ -28,8 +28,8 @@ import Testing
         }
     }
 
-    /// Peers of different builds form one cluster: whoever changes these numbers breaks rolling updates.
-    @Test func theTableOfAKnownMemberSetNeverChanges() throws {
+    /// Different versions must compute the same placement, so changing this fingerprint breaks rolling updates.
+    @Test func placementOfKnownMemberSetNeverChanges() throws {
         var random = SeededRandom(seed: 12)
         let members = PlacementMember.drawn(20, zones: 3, weights: 1...3, from: &random)
         let placement = try Placement.build(members: members, digest: 1, ranks: 3)
@@ -50,7 +50,7 @@ import Testing
         }
     }
 
-    @Test func everySeatIsTakenByAnotherPeer() throws {
+    @Test func everySlotHasDistinctPeers() throws {
         var random = SeededRandom(seed: 13)
         for (count, ranks) in [(1, 7), (3, 7), (7, 7), (20, 3)] {
             let members = PlacementMember.drawn(count, zones: 2, weights: 1...100, from: &random)
@@ -75,7 +75,7 @@ import Testing
     }
 
     @Test(arguments: [(3, 3, 3), (9, 3, 3), (12, 2, 3), (20, 4, 2)])
-    func holdersLieInDistinctZones(count: Int, zones: Int, copies: Int) throws {
+    func replicasAreInDistinctZones(count: Int, zones: Int, copies: Int) throws {
         var random = SeededRandom(seed: UInt64(count))
         let members = PlacementMember.drawn(count, zones: zones, from: &random)
         let placement = try Placement.build(members: members, digest: 1, ranks: copies)
@@ -86,8 +86,8 @@ import Testing
         #expect(crowded.isEmpty, "seed \(count)")
     }
 
-    /// One zone with a single peer must hold a copy of nearly everything: the bound gives way, the zones do not.
-    @Test func unequalZonesBreakTheBoundAndNotTheZones() throws {
+    /// If one of two zones has a single peer, that peer must replicate every slot, even though this exceeds the load bound.
+    @Test func zoneRuleTakesPrecedenceOverLoadBound() throws {
         var random = SeededRandom(seed: 15)
         var members = PlacementMember.drawn(18, from: &random)
         members[7].zone = "lonely"
@@ -113,7 +113,7 @@ import Testing
         }
     }
 
-    @Test func impossibleWeightsTrapNowhere() throws {
+    @Test func extremeWeightsDoNotTrap() throws {
         var random = SeededRandom(seed: 17)
         for weights in [[Int.max, .min, -1, 1, 1], [1000, 1, 1, 1], [0, 0], [1, 0]] {
             var members = PlacementMember.drawn(weights.count, from: &random)
@@ -147,7 +147,7 @@ import Testing
         #expect(placement.peers(of: slot, copies: 9).count == 3)
     }
 
-    @Test func nobodyOwnsAnythingInAnEmptyPlacement() throws {
+    @Test func emptyPlacementHasNoOwners() throws {
         for placement in [Placement.empty, try Placement.build(members: [], digest: 0, ranks: 2)] {
             #expect(placement.isEmpty)
             #expect(placement.owner(of: Slot(hash: .max)) == nil)
@@ -157,7 +157,7 @@ import Testing
         }
     }
 
-    @Test func boundsAreRefused() {
+    @Test func buildRejectsOutOfRangeRanksAndMemberCounts() {
         #expect(throws: PlacementError.ranks(0)) { try Placement.build(members: [], digest: 0, ranks: 0) }
         #expect(throws: PlacementError.ranks(8)) { try Placement.build(members: [], digest: 0, ranks: 8) }
         let members = [PlacementMember](repeating: PlacementMember(id: .none), count: 65_536)

@@ -1,4 +1,4 @@
-/// Protocol buffers by hand, for what our encoder does not write.
+/// Builds raw protobuf bytes, for testing input that `WireEncoder` never produces.
 enum RawProto {
     static func tag(_ field: Int, _ type: UInt64) -> [UInt8] { varint(UInt64(field) << 3 | type) }
     static func varint(_ field: Int, _ value: UInt64) -> [UInt8] { tag(field, 0) + varint(value) }
@@ -14,7 +14,7 @@ enum RawProto {
         return bytes + [UInt8(truncatingIfNeeded: value)]
     }
 
-    /// The fields of a member that is accepted; later fields of the same number override them.
+    /// Returns the fields of a valid member. Append a field with the same number to override one.
     static func member() -> [UInt8] {
         tag(1, 1) + [1, 0, 0, 0, 0, 0, 0, 0] + varint(3, 1) + bytes(5, [104]) + varint(6, 80) + varint(12, 1) + varint(13, 1)
     }

@@ -6,12 +6,11 @@ import PeerCacheProtocol
 import Testing
 import WireSamples
 
-/// What instances of the old and the new revision say to each other during a deploy.
+/// Pins the wire format, so that old and new versions can communicate during a deploy.
 ///
-/// To what is recorded here something may be added. Whatever else changes it makes them misunderstand each other, and needs another version in
-/// the handshake (`HandshakeConfiguration.versions`).
+/// Additions are safe. Any other change breaks compatibility, and needs a new version in the handshake (`HandshakeConfiguration.versions`).
 @Suite struct WireCompatibilityTests {
-    /// Numbers and types of the fields.
+    /// The number and type of every field. An asterisk marks a repeated field.
     private static let fields = """
         PeerFrame: hlc 1/9, requests 2/16*, responses 3/16*, chunks 4/16*, gossip 5/16*, hello 6/16, goodbye 7/6, cancels 8/8*, \
         invalidations 9/16*, chunks_taken 10/6*
@@ -103,8 +102,8 @@ import WireSamples
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30])
     }
 
-    /// Peers of the release before the field `lease` have it in `placement`, in both directions.
-    @Test func leasesAreUnderstoodWithoutTheirField() throws {
+    /// Older peers that lack the `lease` field send and read the lease in `placement`.
+    @Test func leaseIsDecodedFromLegacyPlacementField() throws {
         var fill = OwnedRequest(kind: .fill), load = OwnedResponse(id: 1, status: .load)
         (fill.lease, load.lease) = (5, 6)
         var payload = SampleFrame.payload(of: [.request(fill), .response(load)], hlc: 7)
@@ -121,8 +120,8 @@ import WireSamples
         #expect(SampleFrame.decode(payload) == .success([.request(fill), .response(load)]))
     }
 
-    /// How fields are used beyond their numbers: what is sent with one added, and lists within a value.
-    @Test func framesLookAsBefore() {
+    /// This covers the encoding details beyond field numbers, such as values that are offset by one and lists inside a payload.
+    @Test func encodedFrameMatchesRecordedBytes() {
         var set = OwnedRequest(kind: .set)
         (set.id, set.deadlineMilliseconds, set.cache, set.type, set.key, set.value) = (1, 2, [3], 4, [5], [6])
         (set.ttlMilliseconds, set.stamp, set.flags, set.placement, set.scheme) = (7, Stamp(clock: 8, origin: 9), 10, 11, 12)

@@ -5,7 +5,7 @@ import Testing
 @Suite struct WireListingTests {
     private func read(_ bytes: [UInt8]) throws -> WireListing { try bytes.withUnsafeBytes { try WireListing($0) } }
 
-    @Test func whatIsWrittenIsRead() throws {
+    @Test func listingRoundTrips() throws {
         var slots = SlotSet()
         for listing in [WireListing(next: 0), WireListing(next: BucketIndex.count, keys: [1, 0, 7])] {
             #expect(try read(listing.bytes) == listing)
@@ -15,7 +15,7 @@ import Testing
         #expect(try read(listing.bytes) == listing)
     }
 
-    @Test func whatCannotBeIsRefused() {
+    @Test func malformedListingIsRejected() {
         let tooFar = WireListing(next: BucketIndex.count + 1).bytes
         for bytes in [tooFar, [0x12, 3, 1, 2, 3], [0x1A, 200], [0xFF]] as [[UInt8]] {
             #expect(throws: WireError.self) { try read(bytes) }

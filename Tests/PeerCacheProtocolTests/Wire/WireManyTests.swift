@@ -4,7 +4,7 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
-/// The values of a `getMany` and of its answer.
+/// Tests the payloads of a `getMany` request and its response.
 @Suite struct WireManyTests {
     private func block(_ keys: [[UInt8]]) -> [UInt8] {
         var bytes: [UInt8] = []
@@ -12,7 +12,7 @@ import WireSamples
         return bytes
     }
 
-    /// Nil: refused.
+    /// Decodes a key list, or returns `nil` if it is rejected.
     private func keys(_ bytes: [UInt8]) -> [[UInt8]]? {
         bytes.withUnsafeBytes { bytes in
             guard let keys = WireKeys(bytes) else { return nil }
@@ -56,7 +56,7 @@ import WireSamples
             index: index, value: value, life: .init(stamp: stamp, ttlMilliseconds: random.next() % 2 == 0 ? nil : random.next() >> 1))
     }
 
-    @Test func keysComeBackInTheirOrder() {
+    @Test func keysRoundTripInOrder() {
         for keys in [[], [[]], [[1]], [[], [1, 2], []], [[UInt8](repeating: 9, count: WireLimits.keyBytesMax), [3]]] as [[[UInt8]]] {
             #expect(self.keys(block(keys)) == keys)
         }
@@ -64,7 +64,7 @@ import WireSamples
         #expect(keys(block(most)) == most)
     }
 
-    @Test func keysThatAreTooManyTooLongOrCutShortAreRefused() {
+    @Test func oversizedOrTruncatedKeyListsAreRejected() {
         #expect(keys(block([[UInt8]](repeating: [], count: WireLimits.keysMax + 1))) == nil)
         #expect(keys(block([[UInt8](repeating: 1, count: WireLimits.keyBytesMax + 1)])) == nil)
         let bytes = block([[1, 2, 3], [4]])
@@ -72,7 +72,7 @@ import WireSamples
         #expect(keys([0xFF, 0xFF, 1]) == nil)
     }
 
-    @Test(arguments: Seeds.chosen(1...20)) func itemsComeBack(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...20)) func itemsRoundTrip(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         for count in 0..<50 {
             let items = (0..<count).map { _ in randomItem(&random) }
@@ -80,8 +80,8 @@ import WireSamples
         }
     }
 
-    /// What is cut short or of a later version ends the list, and what came before it counts.
-    @Test func itemsEndWhereTheyCannotBeRead() {
+    /// A truncated item, or one from a newer version, ends the list. The items before it are still valid.
+    @Test func decodingStopsAtFirstUnreadableItem() {
         let items = [
             Item(index: 7), Item(index: 1, value: [1, 2, 3]),
             Item(index: 1023, value: [], life: .init(stamp: Stamp(clock: .max, origin: .max), ttlMilliseconds: 0)),
@@ -95,7 +95,7 @@ import WireSamples
         #expect(self.items([0, 0, 1, 0, 0xFF, 0xFF, 0xFF, 0xFF] + bytes) == [], "longer than all there is")
     }
 
-    @Test(arguments: Seeds.chosen(1...20)) func noBytesTrap(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...20)) func corruptedPayloadsDoNotTrap(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         for _ in 0..<500 {
             var bytes = random.next() % 2 == 0 ? block((0..<5).map { _ in randomItem(&random) }) : block([[1, 2], [], [3]])

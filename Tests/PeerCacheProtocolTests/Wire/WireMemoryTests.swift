@@ -5,9 +5,9 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
-/// What a frame can cost.
+/// Tests the limits on the memory that decoding a frame can use.
 @Suite struct WireMemoryTests {
-    /// As many copies of `part` as fit the largest frame.
+    /// Returns as many repetitions of `part` as fit in the largest frame.
     private func bomb(_ part: [UInt8], in field: Int? = nil, frameBytes: Int = WireLimits.frameBytesMax) -> [UInt8] {
         let content = Array(repeatElement(part, count: (frameBytes - 16) / part.count).joined())
         return field.map { RawProto.bytes($0, content) } ?? content
@@ -32,7 +32,7 @@ import WireSamples
                 _ = SampleFrame.decode(frame, with: decoder)
                 let cap = WireDecoder.arenaCap(frameBytes: frame.count)
                 #expect(decoder.arenaBytesTaken <= cap && cap <= 4 << 20, "\(name), \(frame.count) bytes")
-                // The decoder is as good as new afterwards.
+                // The decoder must still work normally afterwards.
                 #expect(SampleFrame.decode(SampleFrame.payload(of: [.cancel(id: 5)]), with: decoder) == .success([.cancel(id: 5)]))
                 #expect(decoder.arenaBytesTaken < 4096)
             }
@@ -62,7 +62,7 @@ import WireSamples
         }
     }
 
-    /// Unpacking recurses, so the schema must not.
+    /// Unpacking is recursive, so a recursive schema could overflow the stack.
     @Test func noMessageContainsItselfAndNestingIsAtMostFour() throws {
         var frame = Peercache__PeerFrame()
         peercache__peer_frame__init(&frame)

@@ -5,7 +5,7 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
-/// What protobuf-c lets through and we do not; and what a later version may send.
+/// Tests that the decoder rejects invalid input that protobuf-c accepts, and tolerates input from newer versions.
 @Suite struct WireRefusalTests {
     private let samples = RandomMessages()
 
@@ -23,7 +23,7 @@ import WireSamples
         .gossip(.sync([member(change)]))
     }
 
-    @Test func longKeysAndNames() {
+    @Test func overlongKeysAndCacheNamesAreRejected() {
         var request = OwnedRequest(kind: .get)
         request.key = [UInt8](repeating: 1, count: WireLimits.keyBytesMax)
         request.cache = [UInt8](repeating: 1, count: WireLimits.cacheNameBytesMax)
@@ -36,7 +36,7 @@ import WireSamples
         #expect(error(of: .request(long)) == .nameTooLong)
     }
 
-    @Test func chunkedSizesAboveTheCeiling() {
+    @Test func chunkedSizesAboveCeilingAreRejected() {
         var request = OwnedRequest(kind: .set)
         request.chunkedBytes = UInt64(WireLimits.valueBytesCeiling)
         #expect(error(of: .request(request)) == nil)
@@ -49,7 +49,7 @@ import WireSamples
         }
     }
 
-    @Test func tooManyItemsOfOneField() {
+    @Test func tooManyItemsInOneFieldAreRejected() {
         let most = [OwnedMessage](repeating: .cancel(id: 1), count: WireLimits.itemsMax)
         #expect(error(of: SampleFrame.payload(of: most + [.cancel(id: 1)])) != nil)
         let members = [Member](repeating: member(), count: WireLimits.membersMax)
@@ -57,8 +57,8 @@ import WireSamples
         #expect(error(of: .gossip(.sync(members + [member()]))) == .tooManyItems)
     }
 
-    /// Whoever reads a list need not sort it.
-    @Test func summariesAreInIDOrder() {
+    /// The decoder enforces the order, so that the receiver does not have to sort the entries.
+    @Test func summaryEntriesMustBeInIDOrder() {
         func error(of numbers: [UInt64]) -> WireError? {
             let entries = numbers.map { TableSummary.Entry(id: PeerID(high: $0, low: 1), incarnation: 1, status: .alive) }
             let range = (from: PeerID(high: 0, low: 0), through: PeerID(high: .max, low: .max))
@@ -70,11 +70,11 @@ import WireSamples
         #expect(error(of: [1, 3, 2]) == .badMember && error(of: [1, 1]) == .badMember)
     }
 
-    @Test func longFramesAreNotLookedAt() {
+    @Test func oversizedFrameIsRejectedWithoutDecoding() {
         #expect(error(of: [UInt8](repeating: 0, count: WireLimits.frameBytesMax + 1)) == .frameTooLong)
     }
 
-    @Test func impossibleMembers() {
+    @Test func invalidMembersAreRejected() {
         #expect(error(of: gossip { _ in }) == nil)
         #expect(error(of: gossip { $0.record.id = .none }) == .badMember)
         #expect(error(of: gossip { $0.record.incarnation = 0 }) == .badMember)
@@ -88,8 +88,8 @@ import WireSamples
         #expect(error(of: gossip { $0.record.metadata = [UInt8](repeating: 0, count: 513) }) == .badMember)
     }
 
-    /// Fields that our encoder cannot put out of range, written by hand.
-    @Test func memberFieldsOutOfRange() {
+    /// The frames are built from raw bytes, because the encoder cannot produce these values.
+    @Test func outOfRangeMemberFieldsAreRejected() {
         let valid = RawProto.member()
         #expect(error(of: RawProto.frame(gossip: valid)) == nil)
         for (field, value) in [(4, 5), (4, 1 << 31), (6, 65_536), (10, 1001), (10, 1 << 20), (12, 65_536), (13, 65_536)] as [(Int, UInt64)]
@@ -112,14 +112,14 @@ import WireSamples
             let message = samples.message(using: &random)
             #expect(SampleFrame.decode(SampleFrame.payload(of: [message]) + unknown) == .success([message]))
         }
-        // And inside a message.
+        // Unknown fields are also skipped inside a message.
         let request = RawProto.varint(1, 7) + RawProto.varint(2, 1) + unknown
         var expected = OwnedRequest(kind: .get)
         expected.id = 7
         #expect(SampleFrame.decode(RawProto.bytes(2, request)) == .success([.request(expected)]))
     }
 
-    @Test func whatALaterVersionMaySend() {
+    @Test func unknownValuesFromNewerVersionsAreTolerated() {
         #expect(SampleFrame.decode(RawProto.bytes(2, RawProto.varint(1, 7) + RawProto.varint(2, 99))) == .success([.unknownRequest(id: 7)]))
         #expect(SampleFrame.decode(RawProto.bytes(2, RawProto.varint(1, 7))) == .success([.unknownRequest(id: 7)]))
         let response = OwnedMessage.response(OwnedResponse(id: 7, status: .unsupported))
@@ -131,7 +131,7 @@ import WireSamples
         flagged.flags = RequestFlags.all.rawValue
         let request = RawProto.varint(2, 1) + RawProto.varint(11, UInt64(UInt32.max))
         #expect(SampleFrame.decode(RawProto.bytes(2, request)) == .success([.request(flagged)]))
-        // A cause of death of a later version, and none at all.
+        // An unknown or missing cause of death is decoded as `.silent`.
         for cause in [99, UInt64(UInt32.max), 0] {
             let dead = RawProto.member() + RawProto.varint(4, UInt64(MemberStatus.dead.rawValue)) + RawProto.varint(15, cause)
             guard case .success(let messages) = SampleFrame.decode(RawProto.frame(gossip: dead)),
@@ -141,7 +141,7 @@ import WireSamples
         }
     }
 
-    @Test func longTextForPeopleIsCut() {
+    @Test func longErrorMessageIsTruncated() {
         var response = OwnedResponse(id: 1, status: .loadFailed)
         response.message = [UInt8](repeating: 65, count: 5000)
         let decoded = SampleFrame.decode(SampleFrame.payload(of: [.response(response)]))

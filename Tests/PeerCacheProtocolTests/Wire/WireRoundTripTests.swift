@@ -4,11 +4,11 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
-/// What was encoded is what is decoded: every message, random fields, seeds in the failure.
+/// Tests that every kind of message survives encoding and decoding. Fields are random, and a failure reports its seed.
 @Suite struct WireRoundTripTests {
     private let samples = RandomMessages()
 
-    @Test(arguments: Seeds.chosen(1...20)) func everyMessageComesBack(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...20)) func everyMessageRoundTrips(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let decoder = WireDecoder()
         for _ in 0..<300 {
@@ -18,11 +18,11 @@ import WireSamples
         }
     }
 
-    @Test(arguments: Seeds.chosen(1...20)) func manyMessagesOfAFrameComeBackByKind(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...20)) func messagesOfOneFrameAreDeliveredGroupedByKind(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         for _ in 0..<30 {
             var messages = (0..<Int(random.next() % 20)).map { _ in samples.message(using: &random) }
-            // A frame has one field for a goodbye: the last one counts.
+            // A frame has only one `goodbye` field, so only the last one would be decoded.
             messages.removeAll { if case .goodbye = $0 { true } else { false } }
             if random.next() % 2 == 0 { messages.append(.goodbye(.leaving)) }
             let payload = SampleFrame.payload(of: messages, hlc: random.next())
@@ -30,7 +30,7 @@ import WireSamples
         }
     }
 
-    @Test func everyKindOfRequestAndStatusComesBack() {
+    @Test func requestKindsAndStatusesRoundTrip() {
         for kind in (1...8).compactMap({ RequestKind(rawValue: $0) }) {
             var request = OwnedRequest(kind: kind)
             (request.id, request.cache, request.key, request.flags) = (7, [1], [2, 3], 7)
@@ -45,7 +45,7 @@ import WireSamples
         }
     }
 
-    @Test func theLongestLifetimeLosesItsLastMillisecond() {
+    @Test func maximumTimeToLiveLosesOneMillisecond() {
         var request = OwnedRequest(kind: .set)
         request.ttlMilliseconds = .max
         let decoded = SampleFrame.decode(SampleFrame.payload(of: [.request(request)]))
@@ -53,11 +53,11 @@ import WireSamples
         #expect(decoded == .success([.request(request)]))
     }
 
-    @Test func theLargestFrameComesBack() {
+    @Test func largestFrameRoundTrips() {
         let message = OwnedMessage.chunk(id: .max, isResponse: true, bytes: [UInt8](repeating: 9, count: WireLimits.chunkBytes))
         let decoder = WireDecoder()
         #expect(SampleFrame.decode(SampleFrame.payload(of: [message]), with: decoder) == .success([message]))
-        // Twice: the block above the first was given back.
+        // Decode it again, now that the arena has freed its extra block.
         #expect(SampleFrame.decode(SampleFrame.payload(of: [message]), with: decoder) == .success([message]))
     }
 
@@ -67,7 +67,7 @@ import WireSamples
         #expect(clock == hlc)
     }
 
-    @Test func aFrameWithoutAClockInFrontHasNone() {
+    @Test func clockIsNilIfFrameDoesNotBeginWithIt() {
         let payload = SampleFrame.payload(of: [.cancel(id: 1)], hlc: 5)
         let without: [[UInt8]] = [[], [0x09], Array(payload.prefix(8)), Array(payload.dropFirst(9)), [0x08] + payload.dropFirst()]
         for bytes in without {
