@@ -1,10 +1,11 @@
+// This module implements the admin port, which serves the health probes, the metrics and the admin pages. `AdminServer` handles HTTP,
+// `AdminSite` routes each request, and `AdminPage` renders HTML from a `ClusterStatus`, which combines the `PeerStatus` of every member.
+// The module has no access to a peer except through `AdminDataSource`.
+
 package import NIOCore
 package import PeerCacheProtocol
 
-/// Everything that the admin port knows about a peer.
-///
-/// This module serves the admin port: the probes, the metrics, and pages that are rendered from a ``ClusterStatus``. It cannot reach a peer
-/// except through this protocol, which `PeerCache` implements.
+/// The interface through which the admin port queries a peer. The `PeerCache` module implements it.
 package protocol AdminDataSource: Sendable {
     var isReady: Bool { get }
     var cacheNames: [String] { get }
@@ -15,11 +16,11 @@ package protocol AdminDataSource: Sendable {
     func clusterStatus() async -> ClusterStatus
     /// Returns whether the keys of a cache must not appear on a page.
     func keysAreSecret(in cache: String) -> Bool
-    /// Looks a key up without loading it.
+    /// Looks up a key without loading it.
     func report(key: [UInt8], in cache: String) async throws(KeyProblem) -> KeyReport
 }
 
-/// The result of a lookup on the key page. The properties are those of the public `KeyExplanation`.
+/// The result of a lookup on the key page. Its properties mirror those of the public `KeyExplanation`.
 package struct KeyReport: Sendable {
     package enum Source: Sendable { case near, own, peer, fallback, loaded, absent }
 
@@ -54,7 +55,7 @@ package struct KeyReport: Sendable {
     }
 }
 
-/// The reason why a key could not be looked up.
+/// An error that explains why a key could not be looked up. The key page displays its message.
 package struct KeyProblem: Error, Sendable {
     let message: String
 

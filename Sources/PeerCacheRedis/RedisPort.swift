@@ -1,3 +1,7 @@
+// This module serves a peer's caches over the Redis protocol. `RedisPort` accepts connections and gives each one a `RedisHandler`, which
+// parses commands with `RespParser` and has its `Session` look them up in the `CommandTable`. `KeyRunner` executes single-key commands and
+// reads, and `AtomicRunner` executes transactions, scripts and multi-key writes. Both access the caches through `KeyStore`.
+
 internal import Logging
 internal import NIOCore
 internal import NIOPosix
@@ -7,29 +11,29 @@ internal import PeerCacheTransport
 public import ServiceLifecycle
 internal import Synchronization
 
-/// A port at which clients of Redis use the caches of a peer: `redis-cli`, and the cache libraries of other languages.
+/// A service that exposes a peer's caches to Redis clients, such as `redis-cli` and the caching libraries of other languages.
 ///
-/// Add it to the peer's `ServiceGroup`, after the peer, or call ``run()`` in a task of your own.
+/// Add it to the peer's `ServiceGroup` after the peer, or call ``run()`` from your own task.
 /// ```swift
 /// let port = try RedisPort(peer, databases: ["pages", "sessions"])
 /// ```
-/// Each database is the cache of the same name, so all peers have the same keys in it. If a Swift cache of that name holds text or bytes,
-/// clients and Swift code see the same values. What clients send and get is not encrypted.
+/// Each database is backed by the cache of the same name, so all peers serve the same keys. If a Swift cache of that name stores strings or
+/// bytes, Redis clients and Swift code see the same values. Client connections are not encrypted.
 public final class RedisPort: Service, Sendable {
-    /// A cache that clients use as a database. A string literal gives the cache's name.
+    /// A cache that is exposed as a Redis database. You can use a string literal to specify the cache's name.
     public struct Database: Sendable, Hashable, ExpressibleByStringLiteral {
         /// The cache's name, 1...128 bytes of UTF-8.
         public var cache: String
-        /// The cache's options if the program has not registered it. `ttl` applies to values that clients set without an expiry.
+        /// The options to use if the program has not registered the cache. `ttl` applies to values that clients set without an expiry.
         public var options: CacheOptions
 
-        /// A cache by its name.
+        /// Creates a database backed by the named cache.
         public init(cache: String, options: CacheOptions = .init()) { (self.cache, self.options) = (cache, options) }
 
-        /// A cache by its name, with default options.
+        /// Creates a database backed by the named cache, with default options.
         public init(stringLiteral cache: String) { self.init(cache: cache) }
 
-        /// The caches `redis-0`, `redis-1` and so on, 16 of them as Redis has.
+        /// The default databases, `redis-0` to `redis-15`, which match the 16 databases of Redis.
         public static let standard = (0..<16).map { Database(cache: "redis-\($0)") }
     }
 
@@ -44,19 +48,19 @@ public final class RedisPort: Service, Sendable {
     private let port: Int
     private let server: RedisServer
     private let state = Lock(State())
-    /// Commands that other peers take part in.
+    /// The tasks of commands that cannot be answered immediately, such as those that involve other peers.
     private let tasks = TaskOwner(countMax: 65_536)
 
-    /// Checks the settings and registers the caches; opens nothing.
+    /// Validates the settings and registers the caches. The port is not opened until you call ``run()``.
     /// - Parameters:
-    ///   - peer: whose caches are used. An observer passes everything on to peers.
-    ///   - host: where to listen, an IP address or a name. Default 127.0.0.1: this machine alone.
-    ///   - port: 0...65,535; 0 lets the system choose (``address``). Default 6379.
-    ///   - password: what clients must send first, with the user name `default` or none: 16...512 bytes of UTF-8. Needed unless `host` is a
-    ///     loopback address. If it is nil, every client that reaches the port may read and write.
-    ///   - databases: 1...1,024 caches; clients choose one by its index, and begin with the first.
-    ///   - connectionsMax: clients at a time, 1...1,000,000; further ones get an error. Default 4,096.
-    /// - Throws: `.invalidConfiguration`, with the setting, its value and what to write instead.
+    ///   - peer: The peer whose caches are served. An observer forwards all requests to other peers.
+    ///   - host: The IP address or host name to listen on. The default, 127.0.0.1, accepts only local connections.
+    ///   - port: The TCP port, 0...65,535. With 0, the system picks a port, which ``address`` returns. The default is 6379.
+    ///   - password: The password that clients must send first, with the user name `default` or none. It must be 16...512 bytes of UTF-8
+    ///     and is required unless `host` is a loopback address. If it is nil, any client that can reach the port may read and write.
+    ///   - databases: The caches to serve, 1...1,024 of them. Clients select a database by its index and start with the first.
+    ///   - connectionsMax: The maximum number of connected clients, 1...1,000,000. Further clients receive an error. The default is 4,096.
+    /// - Throws: `.invalidConfiguration` if a setting is invalid. The message names the setting, its value and the allowed values.
     public init(
         _ peer: CachePeer, host: String = "127.0.0.1", port: Int = 6379, password: String? = nil, databases: [Database] = Database.standard,
         connectionsMax: Int = 4096
@@ -74,7 +78,7 @@ public final class RedisPort: Service, Sendable {
             Set(databases.map(\.cache)).count == databases.count, "databases", "a list with a cache that is in it twice",
             "name each cache once")
         if let password {
-            // Not the password itself: messages end in logs.
+            // Report only the length of the password, because error messages end up in logs.
             try check(16...512 ~= password.utf8.count, "password", "\(password.utf8.count) bytes long", "use 16...512 bytes")
         } else {
             try check(
@@ -96,17 +100,18 @@ public final class RedisPort: Service, Sendable {
         return address == "::1" || address.hasPrefix("127.")
     }
 
-    /// Where clients connect, as `host:port`; nil: the port is not open.
+    /// The address that clients connect to, as `host:port`, or nil if the port is not open.
     public var address: String? {
         guard let port = state.withLock({ $0.listener })?.localAddress?.port else { return nil }
         return PeerAddress(host: host, port: UInt16(port)).description
     }
 
-    /// Opens the port and answers clients. Returns after a graceful shutdown, or when its task is cancelled. During a graceful shutdown the
-    /// port answers the commands that have begun, for two seconds at most. A command that is writing several keys by then gets up to ten
-    /// more seconds to finish. Runs once.
+    /// Opens the port and serves clients until a graceful shutdown or until the task is cancelled. You can call this method only once.
     ///
-    /// - Throws: `.addressUnavailable` with the system's error; `.alreadyRunning`.
+    /// During a graceful shutdown, commands that have already started get up to two seconds to finish. A command that is writing several
+    /// keys at that point gets up to ten more seconds.
+    /// - Throws: `.addressUnavailable`, with the underlying system error, if the port cannot be opened, or `.alreadyRunning` on a second
+    ///   call.
     public func run() async throws {
         let isFirst = state.withLock { state in
             defer { state.hasRun = true }
@@ -122,7 +127,7 @@ public final class RedisPort: Service, Sendable {
         peer.logger.info("Redis port is open", metadata: ["peercache.address": "\(address ?? "")"])
         peer.monitor(redisPort: self) { [server] in server.counters }
         defer { peer.stopMonitoring(redisPort: self) }
-        try? await gracefulShutdown()  // or cancellation
+        try? await gracefulShutdown()  // Also returns if the task is cancelled.
         await stop()
     }
 
@@ -178,7 +183,7 @@ public final class RedisPort: Service, Sendable {
             return state.listener
         }
         try? await listener?.close()
-        // Who waits for a list's element hears that there will be none.
+        // Clients blocked in `BLPOP` notice that their session is gone and receive an error.
         server.clients.withLock { $0 = [:] }
         for connection in connections { connection.pipeline.fireUserInboundEventTriggered(ServerStops()) }
         let deadline = ClusterClock.monotonicNanoseconds + 2_000_000_000
@@ -191,7 +196,7 @@ public final class RedisPort: Service, Sendable {
     }
 }
 
-/// Says that there are too many clients, and closes.
+/// The handler for connections beyond `connectionsMax`. It sends an error and closes the connection.
 private final class RefusingHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

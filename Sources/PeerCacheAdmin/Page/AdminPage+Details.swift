@@ -2,9 +2,9 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 
 extension AdminPage {
-    // MARK: One peer
+    // MARK: Peer page
 
-    /// Nil: there is no such member.
+    /// Renders the detail page of a peer, or returns nil if no member has that ID.
     func peer(id: String) -> (title: String, HTML)? {
         guard let member = status.members.first(where: { $0.id == id }) else { return nil }
         var facts: [(String, HTML)] = [
@@ -59,7 +59,7 @@ extension AdminPage {
         )
     }
 
-    /// What follows the number of connections.
+    /// Returns the note on encryption that follows the connection count.
     private func encryption(_ told: PeerStatus) -> String {
         switch told.plainConnections {
         case nil: ""
@@ -77,7 +77,7 @@ extension AdminPage {
         "<section><h2>\(title)</h2><dl>\(facts.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>"
     }
 
-    // MARK: One cache
+    // MARK: Cache page
 
     func cache(name: String) -> (title: String, HTML)? {
         guard let cache = caches.first(where: { $0.name == name }) else { return nil }
@@ -117,7 +117,7 @@ extension AdminPage {
         )
     }
 
-    /// How many took how long, up to the longest that occurred.
+    /// Renders a latency histogram, up to the last bucket that is not empty.
     private func distribution(_ title: String, _ counts: [UInt64], _ buckets: DurationBuckets) -> HTML {
         let total = counts.reduce(0, &+), most = counts.max() ?? 0
         guard total > 0, let last = counts.lastIndex(where: { $0 > 0 }) else {

@@ -7,7 +7,7 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// A key as somebody typed it.
+/// The cache, key format and key that a user entered in the lookup form.
 struct TypedKey: Sendable, Hashable {
     enum Form: String, CaseIterable, Sendable {
         case text = "Text"
@@ -19,13 +19,13 @@ struct TypedKey: Sendable, Hashable {
     var form = Form.text
     var key = ""
 
-    /// The bytes that `CacheKey` would produce for the key, or nil if the text is not of the selected form.
+    /// The bytes that `CacheKey` would produce for the key, or nil if the text is not valid in the selected format.
     var bytes: [UInt8]? {
         switch form {
         case .text: return Array(key.utf8)
         case .integer:
             let digits = key.filter { !$0.isWhitespace }
-            // Above the highest `Int` it can only be a `UInt64`.
+            // A number above `Int64.max` can only be a `UInt64`.
             return (Int64(digits).map(UInt64.init(bitPattern:)) ?? UInt64(digits)).map { withUnsafeBytes(of: $0.bigEndian, Array.init) }
         case .uuid: return UUID(uuidString: key.filter { !$0.isWhitespace }).map { withUnsafeBytes(of: $0.uuid, Array.init) }
         case .hexadecimal:
@@ -40,7 +40,7 @@ struct TypedKey: Sendable, Hashable {
 }
 
 extension AdminPage {
-    /// Asks for a key, and tells what was found out about the last one.
+    /// Renders the lookup form, followed by the result of the submitted lookup if there is one.
     func key(_ typed: TypedKey, caches names: [String], _ answer: Result<KeyReport, KeyProblem>?) -> HTML {
         let options = names.map { "<option\($0 == typed.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
         let forms = TypedKey.Form.allCases.map { "<option\($0 == typed.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML }

@@ -1,7 +1,7 @@
 extension AdminPage {
     private static let redisPortsShown = 12
 
-    /// The overview's section about Redis clients. It is empty if no peer has a Redis port.
+    /// The Redis clients section of the overview. It is empty if no peer has a Redis port.
     var redisClients: HTML {
         let ports = status.redisPorts
         guard !ports.isEmpty else { return .none }

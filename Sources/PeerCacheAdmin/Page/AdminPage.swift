@@ -1,11 +1,11 @@
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// Makes the admin pages of what the cluster told. Pure: no clock but `now`.
+/// Renders the admin pages for ``AdminSite``. The output depends only on the ``ClusterStatus`` and `now`, and no clock is read.
 struct AdminPage: Sendable {
     let status: ClusterStatus
     let caches: [CacheSum]
-    /// Time of day, for people.
+    /// The formatted time of day that the page header shows.
     let now: String
 
     init(_ status: ClusterStatus, now: String) {
@@ -16,7 +16,7 @@ struct AdminPage: Sendable {
 
     static let refreshSeconds = 5
 
-    /// A whole document. `nonce` is what the response's policy lets a style sheet have.
+    /// Wraps `main` in a complete HTML document. `nonce` is the value that the Content-Security-Policy requires on the style sheet.
     func document(_ title: String, current: String, refreshes: Bool = true, nonce: String, _ main: HTML) -> HTML {
         let refresh: HTML = refreshes ? "<meta http-equiv=\"refresh\" content=\"\(Self.refreshSeconds)\">" : .none
         let level = status.findings.filter { $0.advice == nil }.map(\.level).max() ?? .good
@@ -40,12 +40,11 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// The page about the whole cluster.
     var overview: HTML {
         "\(findings)\(tiles)\(peers)\(cachesTable)\(redisClients)\(hotKeys)"
     }
 
-    // MARK: At a glance
+    // MARK: Summary
 
     private var findings: HTML {
         "<div class=\"findings\">\(status.findings.prefix(8).map { finding in HTML.finding(finding) })</div>"
@@ -80,7 +79,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// What other sizes of the memory would answer.
+    /// The estimated hit ratios with half and with double the memory.
     private var outlook: HTML {
         guard let ratios = status.hitRatios else { return .none }
         func share(_ ratio: Double) -> String { Figures.percent(ratio, of: 1) }
@@ -91,7 +90,7 @@ struct AdminPage: Sendable {
     // MARK: Peers
 
     private var peers: HTML {
-        // The lost first, then by name, so that each keeps its place from one look to the next.
+        // List failed peers first and then sort by name, so that peers keep their positions between refreshes.
         let shown = (status.lost + status.present).map { member in
             (member: member, place: (member.level(in: status) == .wrong ? 0 : 1, NaturalOrder(member.title)))
         }.sorted { $0.place < $1.place }.map(\.member)
@@ -114,7 +113,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// Names of pods and hosts begin alike: where they are long, what the most similar other name has, too, is left out, by whole words.
+    /// Shortens a long peer name by dropping the leading words that it shares with the most similar name, as pod and host names often do.
     func short(_ title: String) -> String {
         guard title.count > 18 else { return title }
         let common = status.members.map(\.title).filter { $0 != title }.map { zip($0, title).prefix { $0 == $1 }.count }.max()
@@ -134,7 +133,7 @@ struct AdminPage: Sendable {
                 <code>peer.cache(…)</code>.</p></section>
                 """
         }
-        // Peers have the same caches, and tell of those that they read most.
+        // All peers have the same caches, but each reports only those that it reads most.
         let count = status.told.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
         let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
         let more = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
@@ -167,7 +166,7 @@ struct AdminPage: Sendable {
             """
     }
 
-    /// Lists unused caches in one line, because a node has 16 databases and most applications use one or two.
+    /// The unused caches, listed on a single line because a node has 16 databases and most applications use only one or two.
     private var idleCaches: HTML {
         let idle = caches.filter(\.isIdle)
         guard !idle.isEmpty else { return .none }
@@ -201,7 +200,7 @@ struct AdminPage: Sendable {
 }
 
 extension PeerStatus {
-    /// Of the store's limit, 0...1.
+    /// The fraction of the store's memory limit that is in use, 0...1.
     var fill: Double { storeLimit > 0 ? min(1, Double(storeBytes) / Double(storeLimit)) : 0 }
 }
 
@@ -212,7 +211,7 @@ extension ClusterStatus.Member {
         return told == nil ? .moving : .good
     }
 
-    /// What there is to say in two or three words.
+    /// A summary of the member's state in two or three words.
     var note: String {
         switch status {
         case .dead: return "\(cause.map { "\($0)" } ?? "dead") \(Figures.span(seconds: goneSeconds ?? 0)) ago"

@@ -1,4 +1,4 @@
-/// The style sheet of the admin pages. No fonts, images or scripts are fetched.
+/// The style sheet of the admin pages. It loads no external fonts, images or scripts.
 enum AdminStyle {
     static let text: StaticString = """
         :root{color-scheme:light dark;--page:#f5f6f8;--card:#fff;--ink:#14171c;--soft:#5f6774;--line:#e2e5ea;--track:#e9ecf0;\

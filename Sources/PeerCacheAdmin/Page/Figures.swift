@@ -1,4 +1,4 @@
-/// Figures as the admin pages write them: three digits at most, then the unit.
+/// Formats numbers for the admin pages, with at most three digits followed by a unit.
 enum Figures {
     static func count(_ value: Double) -> String { scaled(value, 1000, ["", "k", "M", "G", "T"]) }
 
@@ -8,7 +8,7 @@ enum Figures {
 
     static func perSecond(_ count: UInt64, _ seconds: Double) -> String { self.count(Double(count) / max(1, seconds)) + "/s" }
 
-    /// Nil: nothing was measured.
+    /// Formats a duration, or returns a dash if nothing was measured.
     static func duration(nanoseconds: Double?) -> String {
         guard let nanoseconds else { return "–" }
         if nanoseconds < 999_500 { return digits(nanoseconds / 1000) + " µs" }
@@ -16,7 +16,7 @@ enum Figures {
         return digits(nanoseconds / 1_000_000_000) + " s"
     }
 
-    /// Of a whole. All but all is not 100 %, and next to nothing is not 0 %.
+    /// Formats `part` as a percentage of `whole`. Values close to 0 % or 100 % are never rounded to exactly 0 % or 100 %.
     static func percent(_ part: Double, of whole: Double) -> String {
         guard whole > 0, part >= 0 else { return "–" }
         let share = min(100 * part / whole, 1_000_000)
@@ -25,7 +25,7 @@ enum Figures {
         return (share >= 99.95 || share < 0.05 || share >= 10 && share < 90 ? "\(Int(share.rounded()))" : fixed(share, 1)) + " %"
     }
 
-    /// Whole units of time.
+    /// Formats a time span as a whole number of seconds, minutes, hours or days.
     static func span(seconds: Int) -> String {
         switch seconds {
         case ..<120: "\(max(0, seconds)) s"
@@ -45,7 +45,7 @@ enum Figures {
 
     private static func fixed(_ value: Double, _ places: Int) -> String {
         let steps = [1, 10, 100][places]
-        // Figures of other peers may be anything.
+        // Numbers reported by other peers are arbitrary and may not fit in an `Int`.
         guard let parts = Int(exactly: (value * Double(steps)).rounded(.toNearestOrEven)) else { return "\(value)" }
         let fraction = String(steps + parts % steps).dropFirst()
         return fraction.isEmpty || fraction == "0" ? "\(parts / steps)" : "\(parts / steps).\(fraction)"

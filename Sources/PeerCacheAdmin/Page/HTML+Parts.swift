@@ -1,9 +1,8 @@
 extension HTML {
-    /// What somebody called something: its direction does not change what stands around it.
+    /// Isolates a user-supplied name so that its text direction does not affect the surrounding text.
     static func name(_ text: String) -> HTML { "<bdi>\(text)</bdi>" }
 
-    /// A share of a whole, 0...1.
-    /// - Parameter warns: all of it has another colour.
+    /// Renders a bar for a fraction in 0...1. If `warns` is true, a full bar is drawn in the warning colour.
     static func bar(_ share: Double, warns: Bool = true) -> HTML {
         let width = width(share)
         return """
@@ -12,7 +11,7 @@ extension HTML {
             """
     }
 
-    /// Who answered the reads of a cache.
+    /// Renders a stacked bar that splits a cache's reads into near-cache hits, local hits, remote hits and misses.
     static func sources(_ cache: CacheSum) -> HTML {
         let total = max(cache.readCount, .leastNonzeroMagnitude)
         var start = 0.0
@@ -28,7 +27,7 @@ extension HTML {
         "<span><svg viewBox=\"0 0 1 1\" aria-hidden=\"true\"><rect class=\"\(kind)\" width=\"1\" height=\"1\"/></svg>\(text)</span>"
     }
 
-    /// Values over time, oldest first, as an area from 0 to the highest.
+    /// Renders a time series, oldest value first, as an area chart that ranges from 0 to the highest value.
     static func trend(_ values: [UInt64]) -> HTML {
         guard values.count > 1, let most = values.max(), most > 0 else { return .none }
         let points = values.enumerated().map { index, value in
@@ -56,12 +55,12 @@ extension HTML {
             """
     }
 
-    /// Text in which code stands between backticks.
+    /// Renders text in which code is enclosed in backticks.
     private static func prose(_ text: String) -> [HTML] {
         text.split(separator: "`", omittingEmptySubsequences: false).enumerated()
             .map { $0.offset.isMultiple(of: 2) ? "\(String($0.element))" : "<code>\(String($0.element))</code>" }
     }
 
-    /// In hundredths, with one place.
+    /// Formats a fraction as a percentage with one decimal place.
     private static func width(_ share: Double) -> String { "\((min(1, max(0, share)) * 1000).rounded() / 10)" }
 }

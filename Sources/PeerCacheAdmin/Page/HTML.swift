@@ -1,10 +1,10 @@
-/// Text that is HTML. Whatever is interpolated as a string is escaped, so nothing that a peer, a cache or a key is called can become markup.
+/// An HTML fragment. Interpolated strings are escaped, so the name of a peer, cache or key cannot inject markup.
 struct HTML: Sendable, ExpressibleByStringInterpolation {
     private(set) var text: String
 
     init(stringLiteral value: String) { text = value }
     init(stringInterpolation: StringInterpolation) { text = stringInterpolation.text }
-    /// As it is: only for text of this library's source.
+    /// Wraps text without escaping it. Use this only for literals in this library's source code.
     init(trusted text: StaticString) { self.text = text.description }
     private init(text: String) { self.text = text }
 
@@ -24,8 +24,8 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
 
     static func + (left: HTML, right: HTML) -> HTML { HTML(text: left.text + right.text) }
 
-    /// For element content and for attributes in quotation marks. Control characters, and those that change the direction of the text around
-    /// them, are shown as a replacement character.
+    /// Escapes text for element content and quoted attributes. Control characters and bidirectional formatting characters, which would
+    /// change the direction of the surrounding text, are replaced with U+FFFD.
     static func escaped(_ text: String) -> String {
         var escaped = ""
         for scalar in text.unicodeScalars {
@@ -42,7 +42,7 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
         return escaped
     }
 
-    /// A part of a URL's path.
+    /// Percent-encodes text for use as a URL path component.
     static func path(_ text: String) -> String {
         text.utf8.reduce(into: "") { path, byte in
             switch byte {

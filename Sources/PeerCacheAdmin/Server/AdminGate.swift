@@ -7,27 +7,27 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// Who may see the admin pages.
+/// The access control for the admin pages and metrics. ``AdminSite`` consults it for every request except the probes.
 struct AdminGate: Sendable {
-    /// Nil: whoever reaches the port, which is then one of loopback.
+    /// The required token. If it is nil, the port is bound to a loopback address and any client that can reach it is allowed.
     let token: String?
 
-    /// Nil: the request may pass.
+    /// Returns the response that rejects the request, or nil if the request is allowed.
     func refusal(of request: AdminRequest) -> AdminResponse? {
         guard let token else {
-            // A page of the web can give its own name the address 127.0.0.1 and have the browser ask there; the browser then names it as the host.
+            // Prevent DNS rebinding. A web page can resolve its own domain to 127.0.0.1, but the browser then sends that domain as `Host`.
             if let host = request.headers.first(name: "Host"), Self.isOfThisMachine(host) { return nil }
             return .text(
                 .misdirectedRequest, "Use http://127.0.0.1 or http://localhost: without an admin token no other name is answered.")
         }
-        // No such check here: a browser sends the token to no other name than the one that it was entered for.
+        // `Host` needs no check here, because a browser sends the token only to the host for which it was entered.
         if Self.tokens(in: request.headers).contains(where: { Self.isEqual($0, token) }) { return nil }
         return .text(
             .unauthorized, "Send the admin token as a Bearer token, or as the password with any user name.",
             headers: [("WWW-Authenticate", "Basic realm=\"PeerCache\", charset=\"UTF-8\"")])
     }
 
-    /// An IP address or `localhost`, with or without a port.
+    /// Returns whether `host` is an IP address or `localhost`, with an optional port.
     private static func isOfThisMachine(_ host: String) -> Bool {
         if host.hasPrefix("[") {
             guard let end = host.firstIndex(of: "]") else { return false }
@@ -57,7 +57,7 @@ struct AdminGate: Sendable {
         }
     }
 
-    /// In a time that does not tell how much of it is right.
+    /// Compares in constant time, so that the duration does not reveal how much of the token matched.
     private static func isEqual(_ one: String, _ other: String) -> Bool {
         let one = Array(one.utf8), other = Array(other.utf8)
         var difference = one.count ^ other.count

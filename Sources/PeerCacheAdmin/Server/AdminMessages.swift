@@ -1,10 +1,10 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// A request of the admin port, complete.
+/// A fully received HTTP request, which ``AdminServer`` passes to ``AdminSite``.
 struct AdminRequest: Sendable {
     var method: HTTPMethod
-    /// Without the query.
+    /// The request path without the query string.
     var path: String
     var headers: HTTPHeaders
     var body: [UInt8] = []
@@ -20,7 +20,7 @@ struct AdminRequest: Sendable {
         (self.method, self.path, self.headers, self.body) = (method, path, headers, body)
     }
 
-    /// Fields of a form, as browsers send it. The first of each name.
+    /// The fields of a URL-encoded form body. If a name occurs more than once, the first value wins.
     var form: [String: String] {
         var fields: [String: String] = [:]
         for field in body.split(separator: UInt8(ascii: "&")) {
@@ -31,7 +31,7 @@ struct AdminRequest: Sendable {
         return fields
     }
 
-    /// Percent-encoded text. Nil: it is not UTF-8.
+    /// Decodes percent-encoded text. Returns nil if the result is not valid UTF-8.
     static func decoded(_ text: some Collection<UInt8>, plusIsSpace: Bool = false) -> String? {
         var bytes: [UInt8] = [], rest = text[...]
         while let byte = rest.popFirst() {
@@ -47,6 +47,7 @@ struct AdminRequest: Sendable {
     }
 }
 
+/// An HTTP response that ``AdminSite`` returns for ``AdminServer`` to send.
 struct AdminResponse: Sendable {
     var status: HTTPResponseStatus
     var type: String

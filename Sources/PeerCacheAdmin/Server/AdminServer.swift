@@ -4,29 +4,31 @@ internal import NIOPosix
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Listens at the admin port: HTTP/1.1, one request a connection, few of them, short ones, and no time for slow callers.
+/// The HTTP/1.1 server of the admin port. It serves one request per connection, limits the number of connections and the request size, and
+/// disconnects slow clients.
 package final class AdminServer: Sendable {
-    /// Answers a request. Not on an event loop: those have callers who wait for values.
+    /// Produces the response to a request. It runs off the event loops, so that it does not delay cache requests.
     typealias Respond = @Sendable (AdminRequest) async -> AdminResponse
 
     static let connectionsMax = 16
-    /// Of a request, headers included.
+    /// The maximum size of a request, including its headers.
     static let requestBytesMax = 8 * 1024
     static let requestTimeout = TimeAmount.seconds(5)
-    /// For the caller to take the answer.
+    /// The time that a client has to read the response.
     static let answerTimeout = TimeAmount.seconds(10)
 
     private struct State {
         var listener: (any Channel)?
-        /// Oldest first.
+        /// The open connections, oldest first.
         var connections: [any Channel] = []
-        /// Those whose answer is being made or sent.
+        /// The connections whose response is being prepared or sent.
         var answering: Set<ObjectIdentifier> = []
         var isStopped = false
     }
     private let state = Lock(State())
     private let respond: Respond
-    /// Not the peer's: a probe is answered, however much the peer has to do. More than there are connections, as a caller may leave before its answer.
+    /// The server has its own task owner so that probes are answered even if the peer is overloaded. The limit exceeds `connectionsMax`
+    /// because a client may disconnect while its task is still running.
     private let tasks = TaskOwner(countMax: 16 * connectionsMax)
 
     /// - Parameter token: The token that requests must present, except for the probes.
@@ -35,7 +37,7 @@ package final class AdminServer: Sendable {
         respond = { await site.answer($0) }
     }
 
-    /// The port listened at; nil: none.
+    /// The port on which the server is listening, or nil if it is not listening.
     package var port: Int? { state.withLock { $0.listener }?.localAddress?.port }
 
     package func start(host: String, port: Int, group: any EventLoopGroup) async throws {
@@ -66,7 +68,8 @@ package final class AdminServer: Sendable {
         if isStopped { listener.close(promise: nil) }
     }
 
-    /// When there are too many, the oldest gives way that still sends its request or already has its answer. Probes take no time for either.
+    /// Registers a connection. At the limit, it closes the oldest connection that is still sending its request or has already been
+    /// answered. Probes pass through both phases almost instantly, so they are not affected.
     private func admit(_ channel: any Channel) -> Bool {
         let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
             guard !state.isStopped else { return (false, nil) }
@@ -92,17 +95,17 @@ package final class AdminServer: Sendable {
         }
     }
 
-    /// Has a request answered. `send` is called once, from any thread; then call ``hasSent(to:)``.
+    /// Starts a task that responds to a request. `send` is called once, on any thread, and the caller must then call ``hasSent(to:)``.
     fileprivate func answer(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.answering.insert(ObjectIdentifier(channel)) }
         let started = tasks.start { [respond] in send(await respond(request)) }
         if started == nil { send(.text(.serviceUnavailable, "Too many requests wait for their answers.")) }
     }
 
-    /// The system has the whole answer.
+    /// Records that the entire response has been written to the socket.
     fileprivate func hasSent(to channel: any Channel) { state.withLock { _ = $0.answering.remove(ObjectIdentifier(channel)) } }
 
-    /// Closes everything. When it returns, another server may have the port.
+    /// Closes the listener and all connections. Once this returns, another server can bind to the port.
     package func stop() async {
         let (listener, connections) = state.withLock { state in
             state.isStopped = true
@@ -115,7 +118,7 @@ package final class AdminServer: Sendable {
     }
 }
 
-/// What a request may not be longer than. Before the HTTP decoder, which keeps what it was given until a line ends.
+/// Enforces the request size limit. It precedes the HTTP decoder in the pipeline, because the decoder buffers input until a line ends.
 private final class RequestLimit: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -132,7 +135,7 @@ private final class RequestLimit: ChannelInboundHandler {
 
 private struct RequestTooLong: Error {}
 
-/// One connection: reads one request, answers, and closes.
+/// The handler for one connection. It reads a single request, writes the response and closes the connection.
 private final class AdminHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -166,7 +169,7 @@ private final class AdminHandler: ChannelInboundHandler {
         case .end:
             guard let head else { return }
             isAnswered = true
-            timeout?.cancel()  // the peer answers in its own time
+            timeout?.cancel()  // The timeout does not cover the time that the peer takes to respond.
             let loop = context.eventLoop
             let bound = NIOLoopBound((self, context), eventLoop: loop)
             server.answer(AdminRequest(head, body: body), to: context.channel) { response in
@@ -199,7 +202,7 @@ private final class AdminHandler: ChannelInboundHandler {
         headers.add(name: "Connection", value: "close")
         context.write(wrapOutboundOut(.head(HTTPResponseHead(version: .http1_1, status: response.status, headers: headers))), promise: nil)
         if !isHead { context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil) }
-        // Only this way out: who still sends would else lose the answer. The caller closes when it has it.
+        // Close only the output side, because a client that is still sending would otherwise lose the response. The client closes the rest.
         context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [server, channel = context.channel] _ in
             server.hasSent(to: channel)
             channel.close(mode: .output, promise: nil)

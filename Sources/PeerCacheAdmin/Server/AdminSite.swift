@@ -3,14 +3,14 @@ internal import NIOHTTP1
 internal import PeerCacheProtocol
 internal import PeerCacheTransport
 
-/// What the admin port answers.
+/// Routes the requests that ``AdminServer`` receives to the probes, the metrics and the admin pages.
 struct AdminSite: Sendable {
     let source: any AdminDataSource
     let gate: AdminGate
 
     func answer(_ request: AdminRequest) async -> AdminResponse {
         let isReading = request.method == .GET || request.method == .HEAD
-        // Whoever probes has no token, and learns no more than the status.
+        // Probes carry no token, so they are answered before the access check and reveal nothing but the status.
         if isReading, request.path == "/healthz" { return .text(.ok, "ok") }
         if isReading, request.path == "/readyz" {
             return source.isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready")
@@ -75,7 +75,7 @@ struct AdminSite: Sendable {
     ) -> AdminResponse {
         let nonce = String(UInt64.random(in: 0 ... .max), radix: 36) + String(UInt64.random(in: 0 ... .max), radix: 36)
         let document = page.document(title, current: path, refreshes: refreshes, nonce: nonce, main)
-        // No scripts, nothing from elsewhere, no frames: the style sheet of this page, its icon, and its form.
+        // Allow only this page's style sheet, icon and form. Scripts, external resources and framing are forbidden.
         let policy =
             "default-src 'none'; style-src 'nonce-\(nonce)'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
         return AdminResponse(

@@ -1,14 +1,14 @@
 internal import PeerCacheCore
 
-/// The kinds of advice. They mirror the public `CachePeerConfiguration.Advice`, which silences them.
+/// The kinds of tuning advice. They mirror the public `CachePeerConfiguration.Advice`, which is used to silence them.
 package enum AdviceKind: String, Sendable, CaseIterable {
     case uselessCache, softTimeout, moreMemory, oneZone, shortSecret
 }
 
 extension PeerStatus {
-    /// What advice is given on, beside the figures. Nil: not told.
+    /// The configuration details on which advice is based. A field is nil if the peer does not report it.
     package struct Settings: Codable, Sendable {
-        /// The shared secret has fewer than 22 characters: less than 128 bits, whatever they are.
+        /// Whether the shared secret has fewer than 22 characters, which is too short for 128 bits of entropy.
         var hasShortSecret: Bool?
 
         package init(hasShortSecret: Bool?) { self.hasShortSecret = hasShortSecret }
@@ -18,14 +18,14 @@ extension PeerStatus {
 extension PeerStatus.Cache {
     package var readCount: UInt64 { near + own + peer + misses }
 
-    /// What advice is given on.
+    /// The timings of a cache on which advice is based.
     package struct Costs: Codable, Sendable {
-        /// Of reads past near copies, and of loader calls, in the last minute.
+        /// The total time spent in the last minute on reads that missed the near cache, and on loader calls.
         package var readSeconds: Double
         package var loadSeconds: Double
-        /// In each of the last ten minutes a read took longer on average than a load. Nil: there are no reads here, or the peer does not tell.
+        /// Whether reads were slower on average than loads in each of the last ten minutes. Nil if there were no reads or no report.
         package var isUseless: Bool?
-        /// ``CacheOptions/softTimeout``, where it has an effect.
+        /// The cache's ``CacheOptions/softTimeout``, or nil if it has no effect.
         package var softMilliseconds: Double?
 
         package init(readSeconds: Double, loadSeconds: Double, isUseless: Bool? = nil, softMilliseconds: Double? = nil) {
@@ -33,9 +33,7 @@ extension PeerStatus.Cache {
             self.softMilliseconds = softMilliseconds
         }
 
-        /// - Parameters:
-        ///   - read: time of one on average, near hits included.
-        ///   - load: of one.
+        /// Returns whether the average read, including near-cache hits, takes more than 10 % longer than the average load.
         package static func isUseless(read: Double, load: Double) -> Bool { read > 1.1 * load }
 
         var bounded: Costs {
@@ -49,7 +47,7 @@ extension PeerStatus.Cache {
 extension ClusterStatus {
     private static let readsMin = 1000.0, loadsMin = 20.0
 
-    /// - Parameter silenced: what is not wanted.
+    /// Returns the tuning advice that applies to the cluster, except for the `silenced` kinds.
     package func advice(without silenced: Set<AdviceKind> = []) -> [Finding] {
         let caches = caches
         var found = caches.flatMap { advice(on: $0) }

@@ -1,8 +1,8 @@
 internal import PeerCacheMembership
 
-/// What an operator should know first.
+/// A diagnosis of the cluster's health and its remedy. Findings appear at the top of the overview page.
 package struct Finding: Sendable, Hashable {
-    /// `advice` is for when there is time; `moving` ends by itself; `wrong` needs a person.
+    /// The severity. `advice` is not urgent, `moving` resolves by itself, and `wrong` needs an operator.
     enum Level: Int, Comparable, Sendable {
         case good, advice, moving, wrong
         static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
@@ -10,9 +10,9 @@ package struct Finding: Sendable, Hashable {
     var level: Level
     package var title: String
     package var detail: String
-    /// What is to be done, or that nothing is; empty where all is well.
+    /// The remedy, or a note that no action is needed. It is empty if the cluster is healthy.
     package var toDo: String
-    /// What it is silenced with.
+    /// The kind of advice, by which the finding can be silenced. It is nil for other findings.
     package var advice: AdviceKind?
 
     static func good(_ title: String, _ detail: String) -> Finding { Finding(level: .good, title: title, detail: detail, toDo: "") }
@@ -31,14 +31,14 @@ package struct Finding: Sendable, Hashable {
 }
 
 extension ClusterStatus {
-    /// Lists that differ for longer are no deploy that is being told around.
+    /// Member lists that differ for this long indicate a partition rather than a deploy that is still being gossiped.
     private static let agreementSeconds = 20
-    /// Whatever starts dead processes again has done so by then.
+    /// The time within which a supervisor is expected to restart a dead process.
     static let restartSeconds = 120
-    /// As the membership counts it: the process stood still.
+    /// The event-loop delay, in milliseconds, above which a process counts as stalled. Membership uses the same threshold.
     static let loopDelayMax = 200.0
 
-    /// What needs a person first; one, if all is well.
+    /// All findings, starting with those that need an operator. A healthy cluster gets a single `good` finding in addition to any advice.
     var findings: [Finding] {
         let found = membership + work + contents(of: caches), wrong = found.filter { $0.level == .wrong }
         let advice = advice(without: silenced)
@@ -50,7 +50,7 @@ extension ClusterStatus {
         return advice + [.good("All \(count) peers are well", "They agree on who answers for which key, and nothing is being moved.")]
     }
 
-    // MARK: Members
+    // MARK: Membership
 
     private var membership: [Finding] {
         var found: [Finding] = []
@@ -102,7 +102,7 @@ extension ClusterStatus {
             : .wrong(title, detail, toDo: "Nothing has started \(pronoun) again: do that, unless you wanted fewer peers.")
     }
 
-    // MARK: Work
+    // MARK: Peer health
 
     private var work: [Finding] {
         var found: [Finding] = []
@@ -200,7 +200,7 @@ extension ClusterStatus {
         return found
     }
 
-    /// Whether every peer has a Redis port, as nodes do. Their operators cannot set the options of a single cache.
+    /// Whether every peer has a Redis port, as `peercache-node` does. Operators of such peers cannot set the options of a single cache.
     private var hasOnlyRedisPeers: Bool { told.allSatisfy { $0.redisClients != nil } }
 
     /// Reports evictions from caches without a loader. Only the operator knows whether clients can recompute those values.
@@ -214,7 +214,7 @@ extension ClusterStatus {
             toDo: "Nothing to do if clients can recompute these values. If they are sessions, locks or counters, raise \(memorySetting).")
     }
 
-    /// One for all caches whose loaders fail for one cause: texts that differ in numbers alone are of one.
+    /// Returns one finding per cause of load failures. Error messages that differ only in their digits count as the same cause.
     private func failures(of caches: [CacheSum]) -> [Finding] {
         let causes = Dictionary(grouping: caches) { $0.failure?.text.filter { !$0.isNumber } ?? "" }
         return causes.values.sorted { ($1.count, $0[0].name) < ($0.count, $1[0].name) }.map { caches in
@@ -233,19 +233,19 @@ extension ClusterStatus {
         }
     }
 
-    // MARK: Words
+    // MARK: Formatting
 
     private static func title(_ members: [Member], _ one: String, _ many: String) -> String {
         members.count == 1 ? "\(members[0].title) \(one)" : "\(members.count) \(many)"
     }
 
-    /// The first few.
+    /// Joins up to five items. A longer list is cut to four items and a count of the rest.
     private static func list(_ items: [String]) -> String {
         items.count <= 5 ? items.joined(separator: ", ") : items.prefix(4).joined(separator: ", ") + " and \(items.count - 4) more"
     }
 }
 
 extension CacheSum {
-    /// Values are dropped for new ones of which not one in twenty is read.
+    /// Whether the cache evicts entries to store new values, of which fewer than one in twenty is ever read.
     fileprivate var isHardlyRead: Bool { evictions > 0 && isIrreplaceable != true && loads + writes > 1 && 20 * hits < loads + writes }
 }

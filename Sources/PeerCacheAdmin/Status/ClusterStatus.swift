@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 package import PeerCacheMembership
 
-/// What the admin pages show: every member, and what it tells of itself.
+/// A snapshot of all members and the status that each one reported. The admin pages and their findings are computed from it.
 package struct ClusterStatus: Sendable {
     package struct Member: Sendable {
         package var id: String
@@ -10,12 +10,12 @@ package struct ClusterStatus: Sendable {
         package var zone: String
         package var status: MemberStatus
         package var cause: DeathCause?
-        /// Of one that has left or is dead: for how long.
+        /// The number of seconds since the member left or died.
         package var goneSeconds: Int?
-        /// Since its start, as far as it is known.
+        /// The member's uptime in seconds, if it is known.
         package var seconds: Int?
         package var ownedSlots: Int
-        /// What it tells of itself; nil: it did not answer, or is gone.
+        /// The status that the member reported, or nil if it did not respond or is no longer in the cluster.
         package var told: PeerStatus?
 
         package init(
@@ -26,20 +26,19 @@ package struct ClusterStatus: Sendable {
             (self.goneSeconds, self.seconds, self.ownedSlots, self.told) = (goneSeconds, seconds, ownedSlots, told)
         }
 
-        /// What people call it.
         var title: String { name.isEmpty ? address : name }
     }
     package var cluster: String
-    /// Whose page it is.
+    /// The ID of the peer that serves the page.
     package var me: String
     package var isObserver = false
-    /// Those present, and those that have gone within the last ten minutes.
+    /// The current members, and those that left or died within the last ten minutes.
     package var members: [Member]
-    /// Advice that this peer's configuration does not want.
+    /// The kinds of advice that this peer's configuration silences.
     package var silenced: Set<AdviceKind> = []
-    /// How findings refer to the memory limit: as a property, or as an option of a node.
+    /// The name by which findings refer to the memory limit, which is either the Swift property or the node's command-line option.
     package var memorySetting = "`memory`"
-    /// The Redis clients of this process if it is an observer, which is not among the ``members``.
+    /// This process's Redis clients if it is an observer, because observers are not listed in ``members``.
     package var observerRedisClients: PeerStatus.RedisClients?
 
     package init(
@@ -55,7 +54,7 @@ package struct ClusterStatus: Sendable {
     var present: [Member] { members.filter(\.status.isPresent) }
     var told: [PeerStatus] { members.compactMap(\.told) }
 
-    /// The dead whose place nobody has taken: a process that starts anew has a new id, and as a rule its old name or address.
+    /// The dead members that have not been replaced. A restarted process has a new ID, but usually keeps its name or address.
     var lost: [Member] {
         let present = present
         return members.filter { member in
@@ -64,14 +63,14 @@ package struct ClusterStatus: Sendable {
         }
     }
 
-    /// This peer has lost most of the others at once, and they are not back.
+    /// Whether more than half of the members are suspected or dead and not replaced, which suggests that this peer is partitioned.
     var isCutOff: Bool {
         let lost = lost.count, missing = lost + present.count { $0.status == .suspect }, all = lost + present.count
         return all > 2 && missing * 2 > all
     }
 }
 
-/// One cache over all peers, in the last minute.
+/// The statistics of one cache in the last minute, summed over all peers. Event counts are converted to rates per second.
 struct CacheSum: Sendable {
     var name: String
     var isStrict: Bool
@@ -89,23 +88,24 @@ struct CacheSum: Sendable {
     var entries = 0
     var bytes = 0
     var evictions = 0.0
-    /// What is dropped is lost, says each peer that can tell.
+    /// Whether evicted entries cannot be reloaded. This is true only if all peers that report the flag agree.
     var isIrreplaceable: Bool?
-    /// Whether any peer can load values. Peers of earlier versions do not report this, and count as if they could.
+    /// Whether any peer can load values. Peers on earlier versions do not report this and are assumed to have a loader.
     var hasLoader = false
     var failure: PeerStatus.LoadFailure?
-    /// In seconds of one second.
+    /// The time spent on reads and loads, in seconds per second.
     var costs: PeerStatus.Cache.Costs?
 
     var readCount: Double { near + own + peer + misses }
     /// Whether the cache is empty and was not used in the last minute.
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
-    /// Reads that found a value that was held. Loads run at the owner, whose caller counts a hit there; without a loader a read misses where it began.
+    /// The rate of reads that found a cached value. A load runs on the owner while its caller counts a hit, and a miss without a loader is
+    /// counted by the caller, so the larger of the two rates is subtracted.
     var hits: Double { hitsOfCaches ?? max(0, readCount - max(loads, misses)) }
-    /// Of several caches, each counted by itself.
+    /// For a sum over several caches, the total of their individually computed hits.
     var hitsOfCaches: Double?
 
-    /// - Parameter window: seconds that the counts are of; the sums are of one second.
+    /// Adds one peer's counts, which cover `window` seconds.
     mutating func add(_ cache: PeerStatus.Cache, window: Double) {
         near += Double(cache.near) / window
         own += Double(cache.own) / window
@@ -138,7 +138,7 @@ struct CacheSum: Sendable {
 }
 
 extension ClusterStatus {
-    /// Every cache, the most read first.
+    /// The statistics of every cache, starting with the most frequently read.
     var caches: [CacheSum] {
         var sums: [String: CacheSum] = [:]
         for peer in told {
@@ -151,7 +151,7 @@ extension ClusterStatus {
             .sorted { ($1.sum.readCount, $0.name) < ($0.sum.readCount, $1.name) }.map(\.sum)
     }
 
-    /// What half, the present and double the memory of all peers would answer. Nil: nothing was read, or no peer tells.
+    /// The cluster's hit ratio with half, the current and double the memory. Nil if there were no reads or no peer reports estimates.
     var hitRatios: HitRatios? {
         let all = Self.all(caches), told = told.filter { $0.hitsLostByHalf != nil }
         guard !told.isEmpty else { return nil }
@@ -160,7 +160,7 @@ extension ClusterStatus {
             gained: told.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
     }
 
-    /// All caches as one.
+    /// Sums the statistics of several caches.
     static func all(_ caches: [CacheSum]) -> CacheSum {
         caches.reduce(into: CacheSum(name: "", isStrict: false, copies: 0)) { sum, cache in
             sum.hitsOfCaches = (sum.hitsOfCaches ?? 0) + cache.hits
@@ -181,7 +181,7 @@ extension ClusterStatus {
         }
     }
 
-    /// Without secret keys, which peers of earlier versions tell.
+    /// A copy without the hot keys of caches whose keys are secret. Peers on earlier versions still report those keys.
     var withoutSecretKeys: ClusterStatus {
         let secret = Set(told.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
         var status = self
@@ -189,7 +189,7 @@ extension ClusterStatus {
         return status
     }
 
-    /// The most read keys of all peers together.
+    /// The most frequently read keys across all peers.
     var hotKeys: [PeerStatus.HotKey] {
         let total = told.reduce(0) { $0 + $1.caches.reduce(0) { $0 + Double($1.readCount) } / max(1, $1.window) }
         var sums: [String: PeerStatus.HotKey] = [:]
@@ -206,7 +206,7 @@ extension ClusterStatus {
         .sorted { ($1.readsPerSecond, $0.cache, $0.key) < ($0.readsPerSecond, $1.cache, $1.key) }
     }
 
-    /// Reads and loads of all peers in each period of ten seconds, oldest first.
+    /// Sums the peers' read or load counts for each ten-second period, oldest first.
     func trend(_ path: KeyPath<PeerStatus, [UInt64]>) -> [UInt64] {
         var sums: [UInt64] = []
         for trend in told.map({ $0[keyPath: path] }) {

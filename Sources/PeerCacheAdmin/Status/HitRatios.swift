@@ -1,13 +1,12 @@
-/// The share of the reads that hit, 0...1, with the present memory, and what it would be with half and with double.
+/// The current hit ratio, 0...1, and its estimates for half and double the memory. They help operators to size the store.
 package struct HitRatios: Sendable, Hashable {
     package var half: Double
     package var now: Double
     package var double: Double
 
-    /// Nil: there were no reads.
-    /// - Parameters:
-    ///   - lost: hits that half the memory would not have had.
-    ///   - gained: misses that double the memory would have answered.
+    /// Computes the ratios, or returns nil if there were no reads.
+    /// - Parameter lost: The hits that would have been misses with half the memory.
+    /// - Parameter gained: The misses that would have been hits with double the memory.
     package init?(reads: Double, hits: Double, lost: Double, gained: Double) {
         guard reads > 0 else { return nil }
         now = min(max(0, hits / reads), 1)

@@ -1,18 +1,19 @@
-/// What a peer tells the admin pages of others about itself. As JSON on the wire: fields are added, never renamed, and what is added is optional.
+/// The status that a peer reports to the admin pages of other peers. It is sent as JSON, so fields must never be renamed and new fields
+/// must be optional. An optional field is nil if the peer does not report it.
 package struct PeerStatus: Codable, Sendable {
     package var id: String
     package var name: String
     package var zone: String
     package var address: String
-    /// Since it began to run.
+    /// The peer's uptime in seconds.
     package var seconds: Int
-    /// What stands against its readiness; empty: nothing.
+    /// The reasons why the peer is not ready. This is empty if it is ready.
     package var reasons: [String]
-    /// Digest of its member list, in hexadecimal, and for how long it has been that.
+    /// The hexadecimal digest of the peer's member list, and the number of seconds since the digest last changed.
     package var digest: String
     package var digestSeconds: Int
     package var ownedSlots: Int
-    /// Slots to be gathered, kept for their new owner, with a copy that missed a write, and without a vote.
+    /// The numbers of slots that are still to be fetched, are kept for their new owner, have missed a write, and cannot vote.
     package var unsettled: Int
     package var owed: Int
     package var dirty: Int
@@ -22,33 +23,32 @@ package struct PeerStatus: Codable, Sendable {
     package var entries: Int
     package var nearEntries: Int
     package var connections: Int
-    /// Of those and of observers': not encrypted. Nil: not told.
+    /// The number of unencrypted connections, including those of observers.
     package var plainConnections: Int?
     package var loadersRunning: Int
-    /// Nil: not told.
     package var regions: [Region]?
     package var residentBytes: Int?
-    /// What follows is about so many seconds, a minute unless the peer is younger.
+    /// The number of seconds that the statistics below cover. This is one minute unless the peer started more recently.
     package var window: Double
-    /// Of a core.
+    /// The CPU usage as a fraction of one core.
     package var processor: Double?
-    /// In milliseconds: 99 of 100 new tasks waited no longer for an event loop.
+    /// The p99 event-loop delay, in milliseconds.
     package var loopDelay: Double?
     package var evictions: UInt64
     package var caches: [Cache]
-    /// Caches that are not in the list for want of room: those least used.
+    /// The number of caches omitted from `caches` for lack of space. The least used caches are omitted first.
     package var cachesLeftOut: Int
     package var hotKeys: [HotKey]
-    /// Reads and loads in each of the last periods of ten seconds, oldest first.
+    /// The numbers of reads and loads in each recent ten-second period, oldest first.
     package var readTrend: [UInt64]
     package var loadTrend: [UInt64]
-    /// Reads that hit and would not have with half the memory; that missed and would have hit with double. Nil, here and below: not told.
+    /// The hits that would have been misses with half the memory, and the misses that would have been hits with double the memory.
     package var hitsLostByHalf: Double?
     package var hitsGainedByDouble: Double?
-    /// Invalidated keys and tags that no owner has confirmed yet.
+    /// The number of key and tag invalidations that no owner has acknowledged yet.
     package var unconfirmedRemovals: Int?
     package var settings: Settings?
-    /// Nil if the peer has no Redis port.
+    /// The Redis port's statistics, or nil if the peer has no Redis port.
     package var redisClients: RedisClients?
 
     package init(
@@ -70,12 +70,12 @@ package struct PeerStatus: Codable, Sendable {
         (self.settings, self.redisClients) = (settings, redisClients)
     }
 
-    /// One cache: what it did in the last minute, and what it holds.
+    /// One cache's activity on this peer in the last minute, and its current size.
     package struct Cache: Codable, Sendable {
         package var name: String
         package var isStrict: Bool
         package var copies: Int
-        /// Reads by who answered, and those that no copy answered.
+        /// The numbers of reads that hit the near cache, the local store and another peer, followed by the number of misses.
         package var near: UInt64
         package var own: UInt64
         package var peer: UInt64
@@ -84,17 +84,16 @@ package struct PeerStatus: Codable, Sendable {
         package var loadErrors: UInt64
         package var refused: UInt64
         package var writes: UInt64
-        /// Durations of reads that no near copy answered, and of loader calls: counts of ``DurationBuckets/calls`` and ``DurationBuckets/loads``.
+        /// Latency histograms of reads that missed the near cache (``DurationBuckets/calls``) and of loads (``DurationBuckets/loads``).
         package var reads: [UInt64]
         package var loaders: [UInt64]
         package var entries: Int
         package var bytes: Int
-        /// Entries dropped for room. Nil here and below: not told.
         package var evictions: UInt64?
-        /// What is dropped is lost: there is no loader, and the keys are those of sessions, or writes wait for a second holder.
+        /// Whether evictions lose data. This is true if the cache has no loader and either has secret keys or has `ackedBy` above 1.
         package var isIrreplaceable: Bool?
         package var keysAreSecret: Bool?
-        /// Loads fail now.
+        /// The ongoing load failure, if there is one.
         package var failure: LoadFailure?
         package var costs: Costs?
         /// Whether the peer has a loader for this cache, or has run a caller's loader.
@@ -114,13 +113,13 @@ package struct PeerStatus: Codable, Sendable {
         }
     }
 
-    /// Loads of a cache that fail.
+    /// A series of failed loads of one cache, which the admin page reports as a finding.
     package struct LoadFailure: Codable, Sendable, Hashable {
-        /// Of the last error, cut to 200 characters.
+        /// The message of the last error, truncated to 200 characters.
         package var text: String
-        /// Since the first of these failures.
+        /// The number of seconds since the first of these failures.
         package var seconds: Int
-        /// So long expired values stand in for the loader, for all keys; 0: no longer, or never.
+        /// For how many more seconds stale values can be served for all keys. This is 0 if the stale window has ended or is disabled.
         package var staleSeconds: Int
 
         package init(text: String, seconds: Int, staleSeconds: Int) {
@@ -130,7 +129,7 @@ package struct PeerStatus: Codable, Sendable {
         package static let textMax = 200
     }
 
-    /// Another region, to which the peer reports its writes. The fields are those of the public `PeerSnapshot.Region`.
+    /// A remote region to which the peer reports its writes. The fields mirror those of the public `PeerSnapshot.Region`.
     package struct Region: Codable, Sendable {
         package var name: String
         package var isReached: Bool
@@ -147,7 +146,7 @@ package struct PeerStatus: Codable, Sendable {
         package var clients = 0
         package var clientsMax = 0
         package var commandsPerSecond = 0.0
-        /// Connections refused in the last minute.
+        /// The number of connections refused in the last minute.
         package var refusedConnections = 0
 
         package init(clients: Int = 0, clientsMax: Int = 0, commandsPerSecond: Double = 0.0, refusedConnections: Int = 0) {
@@ -155,7 +154,7 @@ package struct PeerStatus: Codable, Sendable {
             self.refusedConnections = refusedConnections
         }
 
-        /// Limits another peer's figures, so that sums over the cluster cannot overflow.
+        /// A copy with clamped values, so that summing other peers' reports cannot overflow.
         var bounded: RedisClients {
             func bounded(_ value: Int) -> Int { min(max(0, value), 1 << 40) }
             return RedisClients(
@@ -164,12 +163,12 @@ package struct PeerStatus: Codable, Sendable {
         }
     }
 
-    /// A key that is read often.
+    /// A frequently read key, as listed on the admin pages.
     package struct HotKey: Codable, Sendable, Hashable {
         package var cache: String
-        /// As text, cut to 64 characters.
+        /// The key as text, truncated to 64 characters.
         package var key: String
-        /// Of this peer's reads, as far as sampled; they have all of the cache's near hits in them.
+        /// The key's sampled share of this peer's reads, which include all of the cache's near-cache hits.
         package var share: Double
         package var readsPerSecond: Double
 
@@ -182,12 +181,12 @@ package struct PeerStatus: Codable, Sendable {
 extension PeerStatus {
     /// The number of periods in a trend, which covers ten minutes.
     package static let trendMax = 60
-    /// The most caches in a status. More would not fit into a frame.
+    /// The maximum number of caches in a status. More would not fit in a frame.
     package static let cachesMax = 128
-    /// The most other regions that a peer can have.
+    /// The maximum number of remote regions that a peer can have.
     package static let regionsMax = 16
 
-    /// What another peer says, with figures that can be added up over a thousand peers and their caches without overflowing, whoever it is.
+    /// A copy with clamped values, so that sums over a thousand peers and their caches cannot overflow no matter what a peer reports.
     package var bounded: PeerStatus {
         var status = self
         for path in [

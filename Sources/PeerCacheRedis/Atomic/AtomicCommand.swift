@@ -6,30 +6,30 @@ struct DatabaseKey: Sendable, Hashable {
     init(_ bytes: [UInt8], in database: Int) { (self.bytes, self.database) = (bytes, database) }
 }
 
-/// A transaction, a script or a command on several keys. ``AtomicRunner`` runs its body on a private copy of the keys, and then writes all
-/// changes or none.
+/// A transaction, script or multi-key command. ``AtomicRunner`` runs its body on a private copy of the keys and then writes all of the
+/// changes or none of them.
 struct AtomicCommand: Sendable {
-    /// Ends a run of the body and discards its changes.
+    /// An error that ends a run of the body and discards its changes.
     enum Interruption: Error {
-        /// The body needs a key that it has not declared. It runs again with that key.
+        /// The body needs a key that it has not declared. The runner adds the key and runs the body again.
         case missing(DatabaseKey)
-        /// The client gets this reply.
+        /// The command is aborted, and the client receives this reply.
         case aborted(Reply)
     }
 
     var keys: [DatabaseKey]
     var isReadOnly = false
-    /// False if the body only needs to know which keys exist.
+    /// Whether the body reads the values. This is false if it only needs to know which keys exist.
     var needsValues = true
-    /// The databases in which the body only reads keys or writes them plainly. A strict cache supports nothing else.
+    /// The databases in which the body only performs reads and plain writes such as `SET`. Strict caches support nothing else.
     var plainDatabases: Set<Int> = []
-    /// Whether the body consists of plain writes, so that it does not depend on the state of its keys.
+    /// Whether the body only performs plain writes, in which case it does not depend on the current state of its keys.
     var onlyOverwrites = false
     var runsScript = false
     var watched: WatchedKeys?
-    /// Replaces the runner's own fallback for keys that cannot be locked.
+    /// The fallback to use if the keys cannot be locked. If this is nil, the runner uses its own key-by-key fallback.
     var runWithoutLocks: (@Sendable () async -> Reply)?
-    /// May run several times, so it must have no effect outside the key space.
+    /// The command's logic. It may run several times, so it must have no side effects outside the key space.
     var body: @Sendable (inout KeySpace) throws(Interruption) -> Reply
 }
 
@@ -43,8 +43,8 @@ extension AtomicCommand {
             body: { space throws(Interruption) in try space.run(plan, in: database) })
     }
 
-    /// Copies or moves a value, with its expiry. This is `COPY`, `RENAME` and `RENAMENX`.
-    /// - Parameter reply: gets whether the source exists, and whether it was transferred.
+    /// Returns a command that copies or moves a value along with its expiry. It implements `COPY`, `RENAME` and `RENAMENX`.
+    /// - Parameter reply: Builds the reply from whether the source exists and whether it was transferred.
     static func transfer(
         from source: DatabaseKey, to target: DatabaseKey, replaces: Bool, removesSource: Bool,
         reply: @escaping @Sendable (_ exists: Bool, _ isTransferred: Bool) -> Reply
@@ -67,7 +67,7 @@ extension AtomicCommand {
 struct KeySpace: Sendable {
     private(set) var states: [DatabaseKey: KeyState]
     private let limits: ServerLimits
-    /// The earlier states of the keys that were used since ``beginSavepoint()``.
+    /// The previous states of the keys that have been accessed since ``beginSavepoint()``.
     private var savepoint: [DatabaseKey: KeyState]?
 
     init(_ states: [DatabaseKey: KeyState], _ limits: ServerLimits) { (self.states, self.limits) = (states, limits) }
@@ -95,7 +95,7 @@ struct KeySpace: Sendable {
         for step in plan.steps { replies.append(try update(DatabaseKey(step.key, in: database)) { step.operation.run(&$0) }) }
         let reply = plan.combine(replies)
         if case .ok = plan.combination, reply.isError {
-            // An `MSET` with a value that is too long stores none of its values. The old ones go, as they do for `SET`.
+            // An `MSET` with an oversized value stores none of its values. The old values are removed, as they are for `SET`.
             for step in plan.steps { try update(DatabaseKey(step.key, in: database)) { $0.remove() } }
         }
         return reply

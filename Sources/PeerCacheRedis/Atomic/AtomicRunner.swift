@@ -2,16 +2,16 @@ internal import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Runs an ``AtomicCommand`` so that no other client of the port, on any peer, sees or changes its keys in between.
+/// Runs an ``AtomicCommand`` in isolation, so that no other Redis client on any peer can read or change its keys while it runs.
 ///
-/// A command on one key is a compare-and-set at the key's owner, unless the cache is strict. Any other command locks its keys, runs, and
-/// writes.
+/// A single-key command runs as a compare-and-set on the key's owner, unless the cache is strict. Any other command locks its keys, runs
+/// its body and writes the changes.
 struct AtomicRunner {
     private typealias Interruption = AtomicCommand.Interruption
 
-    /// The keys that a script may use without declaring them. Each costs another run.
+    /// The maximum number of keys that a script may use without declaring them. Each undeclared key causes another run.
     private static let undeclaredKeysMax = 256
-    /// The time that each of these runs adds to the timeout, in nanoseconds.
+    /// The time that each additional run adds to the lock timeout.
     private static let rerunNanoseconds: Int64 = 20_000_000
     private static let concurrentWritesMax = 64
 
@@ -28,7 +28,7 @@ struct AtomicRunner {
         keys.formUnion(command.watched?.keys ?? [])
         let began = ClusterClock.monotonicNanoseconds
         for rerun in 0...Int64(Self.undeclaredKeysMax) {
-            // The runs of a script that finds undeclared keys share one lock timeout.
+            // All runs of a script that uses undeclared keys share one lock timeout.
             let start = began + rerun * Self.rerunNanoseconds
             let timeout = ServerLimits.lockTimeoutNanoseconds + Int64(keys.count) * ServerLimits.lockTimeoutNanosecondsPerKey
             if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
@@ -52,7 +52,7 @@ struct AtomicRunner {
         return (try command.body(&space), space)
     }
 
-    // MARK: One key
+    // MARK: Single-key commands
 
     private func compareAndSet(_ key: DatabaseKey) async throws -> Reply {
         let database = server.databases[key.database], interruption = Lock(Interruption.aborted(.null))
@@ -71,13 +71,13 @@ struct AtomicRunner {
         return reply
     }
 
-    // MARK: Several keys
+    // MARK: Multi-key commands
 
     private func runLocked(_ keys: Set<DatabaseKey>, since start: Int64) async throws -> Reply {
         let groups = Dictionary(grouping: keys, by: \.database)
         for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
-        // Ports may number their databases differently, so the lock order goes by the names of the caches. Strict caches come first, because
-        // their quorums wait for placement changes, which in turn wait for the locks of the other caches.
+        // Ports may number their databases differently, so locks are ordered by cache name. Strict caches are locked first because their
+        // quorums wait for placement changes, which in turn wait for the locks of the other caches.
         func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
         let ordered = groups.sorted { rank($0.key) < rank($1.key) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
@@ -94,7 +94,7 @@ struct AtomicRunner {
         }
         defer { release() }
         for (database, owned) in groups {
-            // A strict cache has no way to read only the metadata of a key.
+            // A strict cache cannot read a key's metadata without also reading its value.
             let store = server.store(database), needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
             let lock = try await store.lock(
                 owned.map(\.bytes), command.isReadOnly ? .read : .write,
@@ -130,10 +130,10 @@ struct AtomicRunner {
         return reply
     }
 
-    /// Writes all keys, even after one has failed, and returns the first error.
+    /// Writes all keys, even if one of the writes fails, and returns the first error.
     ///
-    /// Writes to strict caches and writes whose lock was lost can wait for a placement change, which waits for the locks of the other keys.
-    /// They come last, because they could otherwise occupy all write slots while those keys are still locked.
+    /// Writes to strict caches and writes whose lock was lost may wait for a placement change, which in turn waits for the other keys'
+    /// locks. These writes go last because they could otherwise use up the concurrency limit while the other keys are still locked.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
         let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in
@@ -147,7 +147,7 @@ struct AtomicRunner {
         return lockedError ?? fallbackError
     }
 
-    /// Starts `write` for each key in order, a limited number at a time, and returns the first error.
+    /// Calls `write` for each key in order, with limited concurrency, and returns the first error.
     private func forEach(_ keys: [DatabaseKey], _ write: @escaping @Sendable (DatabaseKey) async throws -> Void) async -> (any Error)? {
         await withTaskGroup(of: (any Error)?.self) { group in
             var firstError: (any Error)?
@@ -163,12 +163,12 @@ struct AtomicRunner {
         }
     }
 
-    // MARK: Without locks
+    // MARK: Fallback without locks
 
-    /// The fallback during a rolling deploy, while some owners have no locks. Each key changes atomically, but they change one after the
-    /// other. If a key has been written since it was read, the body runs again with its new value.
+    /// Runs the command during a rolling deploy in which some owners do not support locks. Each key changes atomically, but the keys change
+    /// one at a time. If a key has been written since it was read, the body runs again with the new value.
     private func runKeyByKey(_ keys: [DatabaseKey]) async throws -> Reply {
-        // The keys are written from the end of the list. Watched keys go first, so that a conflict is found before other keys have changed.
+        // Keys are taken from the end of the list. Watched keys are written first, to detect a conflict before other keys have changed.
         let watched = Set(command.watched?.keys ?? [])
         let order: [DatabaseKey] = keys.filter { !watched.contains($0) } + keys.filter { watched.contains($0) }
         var states: [DatabaseKey: KeyState] = [:]
@@ -189,7 +189,7 @@ struct AtomicRunner {
                     return (outcome.space.change(of: key), ())
                 }
             } catch _ where !written.isEmpty {
-                // Nil or `TRYAGAIN` would make the client repeat the writes that are done.
+                // A nil or `TRYAGAIN` reply would make the client repeat the writes that have already been applied.
                 return .error("ERR the command may have written only some of its keys: one of them was changed or became unavailable")
             }
             if outcome.space.change(of: key) != .keep { written.insert(key) }

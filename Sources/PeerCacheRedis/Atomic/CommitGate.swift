@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Counts the atomic commands that are writing their keys. A stopping port waits for them, because cancelling one would leave a partial write.
+/// Counts the atomic commands that are writing their keys. The port waits for them on shutdown, so that none is left partially applied.
 final class CommitGate: Sendable {
     private static let waitNanosecondsMax: Int64 = 10_000_000_000
 
@@ -17,7 +17,7 @@ final class CommitGate: Sendable {
 
     func leave() { state.withLock { $0.count -= 1 } }
 
-    /// Refuses further commits, and waits for the running ones unless the task is cancelled.
+    /// Rejects further commits and waits for those in progress, until the timeout expires or the task is cancelled.
     func close() async {
         state.withLock { $0.isClosed = true }
         let deadline = ClusterClock.monotonicNanoseconds + Self.waitNanosecondsMax

@@ -1,12 +1,12 @@
 internal import PeerCacheTransport
 
-/// The commands between `MULTI` and `EXEC`. Those that use keys run as one ``AtomicCommand``, and the others run after it.
+/// The commands queued between `MULTI` and `EXEC`. Those that use keys run as one ``AtomicCommand``, and the others run afterwards.
 struct Transaction: Sendable {
     private static let partsMax = 65_536
     private static let bytesMax = 32 << 20
-    /// No further script of a transaction starts after this time.
+    /// The time limit for a transaction's scripts. Once it has passed, the transaction is aborted instead of starting another script.
     private static let scriptNanosecondsMax: Int64 = 1_000_000_000
-    /// The keys that are read ahead at a time, so that their loaders run.
+    /// The number of keys per request when keys are read in advance to run their loaders.
     private static let preloadCount = 64
 
     /// The database that was selected before `MULTI`.
@@ -16,12 +16,12 @@ struct Transaction: Sendable {
     private var bytes = 0
     private var usesKeys = false
     private var usesWholeDatabase = false
-    /// A command was refused, so `EXEC` does nothing.
+    /// Whether a command was rejected while it was being queued. If so, `EXEC` discards the transaction.
     var isBroken = false
 
     init(database: Int) { self.database = database }
 
-    /// - Parameter bytes: the size of the command.
+    /// Queues a command whose size is `bytes`.
     mutating func add(_ work: Work, bytes: Int) throws(CommandError) {
         self.bytes += bytes
         guard parts.count < Self.partsMax, self.bytes <= Self.bytesMax else { throw CommandError("ERR the transaction is too long") }
@@ -37,10 +37,10 @@ struct Transaction: Sendable {
         parts.append(work)
     }
 
-    /// The keys that it uses, or nil if it has to wait for all earlier commands of its client.
+    /// The keys that the transaction uses, or nil if it must wait for all of the client's earlier commands.
     var keys: [DatabaseKey]? { watched != nil || usesWholeDatabase || parts.contains(where: \.isAtomic) ? nil : steps.map(\.key) }
 
-    /// The steps of its plain commands.
+    /// The steps of the queued commands that have a ``KeyPlan``.
     private var steps: [(key: DatabaseKey, operation: KeyOperation)] {
         parts.flatMap { part -> [(key: DatabaseKey, operation: KeyOperation)] in
             guard case .keys(let plan, let database) = part else { return [] }
@@ -63,10 +63,10 @@ struct Transaction: Sendable {
         return .list(replies.items)
     }
 
-    /// Returns the list of the replies to the commands that use keys, or the reply to `EXEC` if the transaction failed.
+    /// Runs the commands that use keys. Returns a list of their replies, or the reply to `EXEC` if the transaction failed.
     private func runKeyCommands(_ server: RedisServer) async -> Reply {
         let steps = steps, isPlain = watched == nil && !parts.contains(where: \.isAtomic)
-        // The steps of one key are one atomic change without a lock. A strict cache can do that only for reads or for a single step.
+        // Steps on a single key can run as one atomic change without a lock. A strict cache supports that only for reads or for one step.
         if isPlain, steps.allSatisfy({ $0.key == steps[0].key }),
             steps.count <= 1 || steps.allSatisfy(\.operation.isRead) || !server.store(steps[0].key.database).isStrict
         {
@@ -103,7 +103,7 @@ struct Transaction: Sendable {
         return .list(replies.items)
     }
 
-    /// Reads the keys that the transaction only reads. That runs the cache's loader for missing ones, which locking does not.
+    /// Fetches the keys that the transaction reads but does not write. This runs the loader for missing keys, which locking would not do.
     private func preload(_ steps: [(key: DatabaseKey, operation: KeyOperation)], _ server: RedisServer) async {
         let written = steps.filter { !$0.operation.isRead }.map(\.key)
         let read = Set(steps.map(\.key)).subtracting(written).filter { $0.bytes.count <= server.limits.keyBytesMax }
@@ -114,7 +114,7 @@ struct Transaction: Sendable {
         }
     }
 
-    /// Runs plain commands so that all steps of each key are one atomic change.
+    /// Runs the queued key plans without locks. All steps on the same key are applied as one atomic change.
     private func runPlans(_ server: RedisServer) async -> Reply {
         var steps: [Int: [KeyStep]] = [:], results: [Int: ArraySlice<Reply>] = [:], replies: [Reply] = []
         for case .keys(let plan, let database) in parts { steps[database, default: []] += plan.steps }
@@ -128,7 +128,7 @@ struct Transaction: Sendable {
     }
 }
 
-/// Collects replies up to ``Reply/bytesMax``, and replaces further ones with an error.
+/// Collects the replies of a transaction. Once they exceed ``Reply/bytesMax`` in total, each further reply is replaced with an error.
 private struct ReplyList {
     private(set) var items: [Reply] = []
     private var bytes = 0

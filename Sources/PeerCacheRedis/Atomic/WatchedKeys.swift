@@ -1,10 +1,10 @@
 internal import PeerCache
 internal import PeerCacheCore
 
-/// The state of a key as `WATCH` compares it.
+/// The version of a key, which `WATCH` records and `EXEC` compares with the current version.
 enum KeyVersion: Sendable {
     case present(Stamp)
-    /// The stamp of the key's last removal reveals a key that was created and deleted again. It is nil if the owner does not report it.
+    /// The stamp of the key's last removal, which detects a key that was created and deleted again. It is nil if the owner reports none.
     case absent(Stamp?)
 
     init(_ held: HeldValue?) { self = held.map { .present($0.stamp) } ?? .absent(nil) }
@@ -20,18 +20,18 @@ enum KeyVersion: Sendable {
     }
 }
 
-/// The keys that a client watches. Its next transaction does nothing if one of them has been written since.
+/// The keys that a client is watching. The client's next transaction is aborted if any of them has been written since `WATCH`.
 final class WatchedKeys: Sendable {
     static let countMax = 16_384
 
-    /// A version is nil if the key could not be read. It then counts as changed.
+    /// The recorded versions. A version is nil if the key could not be read, in which case the key counts as changed.
     private let versions = Lock<[DatabaseKey: KeyVersion?]>([:])
 
     var count: Int { versions.withLock { $0.count } }
 
     var keys: [DatabaseKey] { versions.withLock { Array($0.keys) } }
 
-    /// Records the current versions of keys. A key that is already watched keeps its earlier version.
+    /// Records the current version of each key. A key that is already watched keeps its earlier version.
     func watch(_ keys: [[UInt8]], in database: Int, of server: RedisServer) async throws {
         func record(_ key: [UInt8], _ version: KeyVersion?) {
             let key = DatabaseKey(key, in: database)
@@ -50,7 +50,7 @@ final class WatchedKeys: Sendable {
         }
     }
 
-    /// Returns false for a key that is not watched.
+    /// Returns whether the key has changed since it was watched, or false if it is not watched.
     func hasChanged(_ key: DatabaseKey, _ current: KeyVersion) -> Bool {
         guard let watched = versions.withLock({ $0[key] }) else { return false }
         return watched?.matches(current) != true

@@ -1,5 +1,5 @@
-/// One command: what it is called, how it may be called, and what it does. `COMMAND`, the check of the number of arguments and the users' page
-/// follow from these.
+/// The definition of a Redis command, which consists of its name, its syntax and its implementation. The reply to `COMMAND`, the arity
+/// check and the command reference in the manual are derived from these definitions.
 final class Command: Sendable {
     enum Group: String, Sendable, CaseIterable {
         case connection, server, generic, string, hash, list, set, scripting, transactions
@@ -12,7 +12,7 @@ final class Command: Sendable {
         case isForbiddenInMulti = "no_multi"
     }
 
-    /// Where the keys are among the arguments. The name is number 0; `last` counts from the end when negative.
+    /// The positions of the keys among the arguments. The command name is at index 0, and a negative `last` counts from the end.
     struct Keys: Sendable {
         var first = 0, last = 0, step = 0
 
@@ -29,31 +29,31 @@ final class Command: Sendable {
     }
 
     enum Action: Sendable {
-        /// Wants something from keys.
+        /// A command that only operates on keys.
         case keys(@Sendable (Arguments) throws(CommandError) -> KeyPlan)
-        /// What is to be done depends on the connection, too.
+        /// A command whose work also depends on the session or the server.
         case work(@Sendable (Arguments, inout Session, RedisServer) throws(CommandError) -> Work)
-        /// Reads or changes what the server knows of the connection.
+        /// A command that reads or changes the session and replies immediately.
         case session(@Sendable (Arguments, inout Session, RedisServer) throws(CommandError) -> Reply)
-        /// Takes longer, and concerns no single key.
+        /// An asynchronous command that does not involve any particular key.
         case server(@Sendable (Arguments, Session, RedisServer) async throws -> Reply)
-        /// As `server`; commands of the same client wait for each other, as it concerns all keys.
+        /// Like `server`, but the command involves all keys, so it never overlaps with the same client's other key commands.
         case database(@Sendable (Arguments, Session, RedisServer) async throws -> Reply)
         case multi, exec, discard, quit, reset
     }
 
-    /// In upper case.
+    /// The command name in uppercase.
     let name: String
     let nameBytes: [UInt8]
-    /// Arguments, the name among them; negative: at least so many.
+    /// The number of arguments, including the name. A negative arity of -n means at least n arguments.
     let arity: Int
     let group: Group
     let flags: [Flag]
     let keys: Keys
-    /// For people, and for clients that show help.
+    /// A human-readable description for the manual and for clients that display help.
     let summary: String
     let action: Action
-    /// Brings a value that takes the place of the old one.
+    /// Whether the command overwrites the old value. If so, an oversized argument removes the old value.
     let replaces: Bool
 
     init(
@@ -69,7 +69,7 @@ final class Command: Sendable {
 }
 
 extension Command {
-    /// For commands that have others within them: what `HELP` answers, or the error for one that is unknown.
+    /// Returns the reply to a command's `HELP` subcommand, or throws the unknown-subcommand error for any other subcommand.
     static func help(_ arguments: Arguments, _ forms: String...) throws(CommandError) -> Reply {
         let name = arguments.text(0).uppercased()
         guard arguments.has("HELP", at: 1), arguments.count == 2 else {
@@ -81,7 +81,7 @@ extension Command {
     }
 }
 
-/// All commands, found by their name in upper or lower case.
+/// The table of supported commands, with case-insensitive lookup by name.
 struct CommandTable: Sendable {
     static let all = CommandTable(
         Command.connection + Command.server + Command.generic + Command.strings + Command.hashes + Command.lists + Command.sets
@@ -89,7 +89,7 @@ struct CommandTable: Sendable {
             + Command.transactions)
 
     let commands: [Command]
-    /// Index + 1 of each command, at a place that its name gives or behind it; 0: free.
+    /// A hash table with linear probing. Each element is an index into `commands` plus 1, or 0 if the element is unused.
     private var places = [UInt8](repeating: 0, count: 256)
 
     private init(_ commands: [Command]) {

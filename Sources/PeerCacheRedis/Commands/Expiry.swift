@@ -1,6 +1,6 @@
 internal import PeerCacheTransport
 
-/// Times to live as commands name them.
+/// Converts the expiry arguments of commands to TTLs.
 enum Expiry {
     enum Unit: Sendable { case seconds, milliseconds }
 
@@ -10,15 +10,15 @@ enum Expiry {
 
     static var now: Int64 { Int64(clamping: ClusterClock.wallMilliseconds) }
 
-    /// From now on; negative: it is over. Nil: no such time can be counted.
+    /// Returns the TTL counted from now, which is negative for a time in the past. Returns nil if the time overflows.
     static func life(_ number: Int64, _ unit: Unit, isAbsolute: Bool = false) -> Duration? {
         let (milliseconds, isTooLarge) = number.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
-        // As Redis, which counts in milliseconds since 1970.
+        // Like Redis, reject an expiry that overflows when it is expressed in milliseconds since 1970.
         guard !isTooLarge, isAbsolute || milliseconds <= .max - now else { return nil }
         return isAbsolute ? .milliseconds(milliseconds) - .milliseconds(now) : .milliseconds(milliseconds)
     }
 
-    /// For commands that take nothing but a life above zero.
+    /// Parses the expiry argument of a command that accepts only positive values.
     static func life(
         _ arguments: Arguments, at index: Int, _ unit: Unit, isAbsolute: Bool = false, _ command: String
     ) throws(CommandError) -> Duration {
@@ -29,7 +29,7 @@ enum Expiry {
         return life
     }
 
-    /// `EX`, `PX`, `EXAT` or `PXAT` with its number, on which `index` is then. Nil: it is none of them.
+    /// Parses `EX`, `PX`, `EXAT` or `PXAT` and its number, and leaves `index` on the number. Returns nil for any other argument.
     static func option(_ arguments: Arguments, _ index: inout Int, _ command: String) throws(CommandError) -> Duration? {
         guard let option = options.first(where: { arguments.has($0.word, at: index) }) else { return nil }
         index += 1

@@ -1,4 +1,4 @@
-/// A pattern of `SCAN` and `KEYS`: `*`, `?`, `[abc]`, `[a-z]`, `[^a]`, and a backslash before what stands for itself.
+/// A glob pattern for `SCAN` and `KEYS`. It supports `*`, `?`, `[abc]`, `[a-z]`, `[^a]` and backslash escapes.
 struct Glob: Sendable {
     private enum Part: Sendable {
         case any, one, byte(UInt8)
@@ -54,7 +54,7 @@ struct Glob: Sendable {
         if case .any? = parts.first, parts.count == 1 { matchesAll = true }
     }
 
-    /// For all members of a collection together, which can be long, or many.
+    /// The comparison budget for matching all members of one collection, which may be long or numerous.
     static let stepsMax = 1 << 26
 
     func matches(_ key: [UInt8]) -> Bool {
@@ -62,8 +62,8 @@ struct Glob: Sendable {
         return matches(key, &steps)
     }
 
-    /// In at most the product of both lengths: behind a star only the last one is tried again.
-    /// - Parameter steps: how many comparisons it may still take; negative: they were too few, and the result says nothing.
+    /// Matches `key` in O(pattern length × key length), because a mismatch backtracks only to the most recent `*`.
+    /// - Parameter steps: The remaining comparison budget. If it is negative on return, the budget ran out and the result is meaningless.
     func matches(_ key: [UInt8], _ steps: inout Int) -> Bool {
         if matchesAll { return true }
         var part = 0, place = 0, star: (part: Int, place: Int)?

@@ -21,7 +21,7 @@ extension Command {
         Command("HSCAN", -3, .hash, [.readonly], keys: .one, "All fields of a hash at once; with MATCH, COUNT and NOVALUES.", .keys(hscan)),
     ]
 
-    /// Sets are hashes, too.
+    /// Infers the collection type from the first letter of the command name, because sets and sorted sets reuse the hash commands.
     private static func kind(_ arguments: Arguments) -> CollectionValue {
         switch arguments.withBytes(0, { Arguments.upper($0[0]) }) {
         case UInt8(ascii: "S"): .set
@@ -35,7 +35,7 @@ extension Command {
         return KeyPlan(arguments.array(1), .read { state throws(CommandError) -> Reply in body(try HashValue(state.value, kind)) })
     }
 
-    /// A command whose only argument is the key of a hash or a set.
+    /// Returns the action for a read command whose only argument is the key of a hash or set.
     static func read(_ body: @escaping @Sendable (HashValue) -> Reply) -> Action { .keys { read($0, body) } }
 
     static func names(_ arguments: Arguments) -> [ByteBuffer] { (2..<arguments.count).map { arguments.buffer($0) } }
@@ -82,7 +82,7 @@ extension Command {
         }
     }
 
-    /// - Parameter count: that of the command; negative: a field can come several times.
+    /// Implements `HRANDFIELD` and `SRANDMEMBER`. If the count is negative, the same field may be returned more than once.
     static func hrandfield(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard arguments.count > 2 else { return read(arguments) { $0.fields.randomElement().map { .bytes($0.name) } ?? .null } }
         guard let count = arguments.integer(2) else { throw .notInteger }
@@ -125,7 +125,7 @@ extension Command {
         }
     }
 
-    /// - Parameter change: gets the field's value; returns the new one, or nil if it stays, and the reply.
+    /// Returns a plan that updates one field. `change` maps the current value to the new value (nil for no change) and the reply.
     private static func changeField(
         _ arguments: Arguments, _ change: @escaping @Sendable (ByteBuffer?) throws(CommandError) -> (ByteBuffer?, Reply)
     ) -> KeyPlan {
@@ -169,15 +169,14 @@ extension KeyOperation {
         }
     }
 
-    /// Sets fields of a hash, whose life stays.
-    /// - Parameter reply: is given how many fields are new.
+    /// Sets fields of a hash and keeps its expiry. `reply` receives the number of fields that were added.
     static func setFields(
         _ fields: [(ByteBuffer, ByteBuffer)], of kind: CollectionValue = .hash, _ reply: @escaping @Sendable (Int) -> Reply
     ) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value, kind), added = 0
             for (name, value) in fields where hash.set(name, value) { added += 1 }
-            // Members of a set that are there already change nothing.
+            // Adding members that are already in the set changes nothing, so the write is skipped.
             if added > 0 || kind != .set { try state.replace(hash.bytes, kind) }
             return reply(added)
         }

@@ -37,7 +37,7 @@ extension Command {
         Command("MEMORY", -2, .server, [.readonly], "USAGE: bytes of a key with its value.", .work(memory)),
     ]
 
-    // MARK: Two keys
+    // MARK: Renaming and copying
 
     private static func rename(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
         let source = DatabaseKey(arguments.array(1), in: session.database), target = DatabaseKey(arguments.array(2), in: session.database)
@@ -68,7 +68,7 @@ extension Command {
         return .atomic(.transfer(from: from, to: to, replaces: replaces, removesSource: false) { _, isCopied in .bool(isCopied) })
     }
 
-    // MARK: Facts about values
+    // MARK: Inspecting values
 
     private static func facts(_ arguments: Arguments, _ session: Session, _ body: @escaping @Sendable (ByteBuffer) -> Reply) -> Work {
         .keys(.read(arguments.array(2)) { $0.value.map(body) ?? .null }, database: session.database)
@@ -115,7 +115,7 @@ extension Command {
         KeyPlan.read(arguments.array(1)) { .status($0.value.map(CollectionValue.type) ?? "none") }
     }
 
-    // MARK: Lives
+    // MARK: Expiry
 
     private static func expire(_ unit: Expiry.Unit, isAbsolute: Bool = false) -> Action {
         .keys { arguments throws(CommandError) in try expire(arguments, unit, isAbsolute: isAbsolute) }
@@ -154,7 +154,7 @@ extension Command {
         }
     }
 
-    /// - Parameter number: is given the milliseconds that are left.
+    /// Returns the action for a command that reports a key's expiry. `number` converts the remaining milliseconds to the reply.
     private static func life(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
         let operation = KeyOperation.readLife { state in
             guard state.exists else { return .integer(-2) }
@@ -170,14 +170,14 @@ extension Command {
 }
 
 extension Expiry {
-    /// When a key may get another expiry.
+    /// An `EXPIRE` option that makes the new expiry conditional on the current one.
     enum Condition: String, Sendable {
         case ifNone = "NX"
         case ifSome = "XX"
         case ifLater = "GT"
         case ifSooner = "LT"
 
-        /// What does not expire counts as living for ever.
+        /// Returns whether `new` may replace `old`. A key without an expiry is treated as having an infinite TTL.
         func allows(_ new: Duration, insteadOf old: Duration?) -> Bool {
             switch self {
             case .ifNone: old == nil
@@ -190,7 +190,7 @@ extension Expiry {
 }
 
 extension Duration {
-    /// Whole milliseconds.
+    /// The duration in whole milliseconds.
     var milliseconds: Int64 {
         let (seconds, attoseconds) = components
         let (whole, isTooLarge) = seconds.multipliedReportingOverflow(by: 1000)

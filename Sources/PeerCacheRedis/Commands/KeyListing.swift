@@ -1,11 +1,11 @@
 internal import NIOCore
 
-/// Commands that go through all keys of a database.
+/// Implements the commands that iterate over the keys of a database: `SCAN`, `KEYS`, `DBSIZE` and `RANDOMKEY`.
 enum KeyListing {
-    /// So that a pattern cannot take long for each key.
+    /// The maximum pattern length, which bounds the time spent matching each key.
     private static let patternBytesMax = 4096
     private static let keysMax = 1_000_000
-    /// Whose types are looked up at a time: all their values are read, and these may be long.
+    /// The number of keys whose type is checked at once. It is small because the check reads the values, which may be large.
     private static let typesMax = 8
 
     static func pattern(_ arguments: Arguments, at index: Int) throws(CommandError) -> Glob {
@@ -23,7 +23,7 @@ enum KeyListing {
         return .list([.string("\(page.next ?? 0)"), .list(found.map { .bytes(ByteBuffer(bytes: $0)) })])
     }
 
-    /// Reads their values, as nothing else tells of what type they are.
+    /// Filters keys by type. This reads their values, because the type is not stored anywhere else.
     private static func keep(_ keys: [[UInt8]], of type: String, in store: any KeyStore) async throws -> [[UInt8]] {
         var kept: [[UInt8]] = []
         for first in stride(from: 0, to: keys.count, by: typesMax) {
@@ -45,14 +45,13 @@ enum KeyListing {
         return .list(found.map { .bytes(ByteBuffer(bytes: $0)) })
     }
 
-    /// Goes through all keys to count them.
     static func dbsize(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         var count = 0
         try await visit(session, server) { count += $0.count }
         return .integer(Int64(count))
     }
 
-    /// A key by chance, from a part of the database that chance chooses.
+    /// Returns a random key from the first non-empty page at or after a random cursor, wrapping around if necessary.
     static func randomkey(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         let store = server.store(session.database)
         for first in [Int.random(in: 0..<store.cursorEnd), 0] {
@@ -85,7 +84,7 @@ struct ScanOptions: Sendable {
     private(set) var type: String?
     private(set) var wantsValues = true
 
-    /// - Parameter isOfKeys: Whether the command is `SCAN`, which takes `TYPE`. The others take `NOVALUES` instead.
+    /// - Parameter isOfKeys: Whether the command is `SCAN`, which accepts `TYPE`. Its variants accept `NOVALUES` instead.
     init(_ arguments: Arguments, cursorAt position: Int, isOfKeys: Bool) throws(CommandError) {
         guard let number = arguments.integer(position), let cursor = Int(exactly: number), cursor >= 0 else {
             throw CommandError("ERR invalid cursor")

@@ -2,7 +2,7 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Lists as locks and rate limiters use them.
+/// The list commands that locks and rate limiters need.
 extension Command {
     static let lists: [Command] = [
         Command("LPUSH", -3, .list, [.write, .fast], keys: .one, "Adds to the front of a list; returns its length.", .keys(push)),
@@ -22,7 +22,7 @@ extension Command {
         KeyPlan(arguments.array(1), .read { state throws(CommandError) -> Reply in body(try CollectionValue.list.texts(of: state.value)) })
     }
 
-    /// - Parameter body: also changes how many elements there are, if it changes anything.
+    /// Returns an operation that modifies a list. The list is only written if `body` changes the number of elements.
     private static func change(_ body: @escaping @Sendable (inout [ByteBuffer]) -> Reply) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
             var list = try CollectionValue.list.texts(of: state.value)
@@ -95,10 +95,10 @@ extension Command {
             })
     }
 
-    /// A client that waits looks for all of them ten times a second.
+    /// The maximum number of keys for `BLPOP`. It is limited because a blocked client polls all of them ten times per second.
     private static let waitedKeysMax = 64
 
-    /// Pops from the first list that has an element. The reply is null if none has.
+    /// Returns a command that pops from the first non-empty list. Its reply is null if all lists are empty.
     private static func popFirst(of keys: [DatabaseKey]) -> AtomicCommand {
         AtomicCommand(
             keys: keys,
@@ -111,7 +111,7 @@ extension Command {
             })
     }
 
-    /// Looks again and again, as the element may come from any peer.
+    /// Implements `BLPOP` by polling, because the element may be pushed through any peer.
     private static func blpop(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
         guard arguments.count - 2 <= waitedKeysMax else { throw CommandError("ERR BLPOP takes at most \(waitedKeysMax) keys") }
         let keys = (1..<arguments.count - 1).map { arguments.array($0) }, id = session.id
@@ -121,7 +121,7 @@ extension Command {
         guard seconds >= 0 else { throw CommandError("ERR timeout is negative") }
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
         let end = seconds == 0 ? Int64.max : ClusterClock.monotonicNanoseconds + Int64(seconds * 1e9)
-        // As in Redis, what the client sends behind it waits, whatever its keys.
+        // As in Redis, the client's later commands wait for this one, regardless of their keys.
         return .task(.all) {
             var pause: Int64 = 5_000_000
             while true {
@@ -139,7 +139,7 @@ extension Command {
     }
 }
 
-/// Two indices, counted from the end if negative, as commands have them behind the key.
+/// The inclusive start and stop indices that follow the key in commands such as `LRANGE`. Negative indices count from the end.
 struct Part: Sendable {
     private let first: Int64
     private let last: Int64

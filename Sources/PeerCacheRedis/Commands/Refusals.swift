@@ -1,5 +1,5 @@
-/// Commands of Redis that PeerCache does not have, by what they are about. The word in front is our own: some clients hide errors that begin
-/// with `ERR`.
+/// The Redis commands that PeerCache does not support, grouped by feature. Their errors use the custom prefix `NOTSUPPORTED` because some
+/// clients hide errors that start with `ERR`.
 enum Refusals {
     static let all: KeyValuePairs<String, [String]> = [
         "queues, and of lists and sets only what caches, locks and rate limiters need": [
@@ -42,7 +42,7 @@ enum Refusals {
     private static let whats: [String: String] = Dictionary(
         all.flatMap { what, names in names.map { ($0, what) } }, uniquingKeysWith: { first, _ in first })
 
-    /// What a client gets for a command that is not in the table.
+    /// Returns the error for a command that is not in the ``CommandTable``.
     static func error(for arguments: Arguments) -> CommandError {
         let name = arguments.text(0)
         if let what = whats[name.uppercased()] { return CommandError("NOTSUPPORTED PeerCache has no \(what)") }

@@ -81,7 +81,7 @@ extension Command {
         }
     }
 
-    /// As `COMMAND` tells it.
+    /// This command's entry in the reply to `COMMAND`.
     private var facts: Reply {
         .list([
             .string(name.lowercased()), .integer(Int64(arity)), .list(flags.map { .status($0.rawValue) }), .integer(Int64(keys.first)),

@@ -2,18 +2,18 @@ internal import PeerCache
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// What `INFO` and `CONFIG GET` tell, by the names that Redis gave it.
+/// Builds the replies to `INFO` and `CONFIG GET`, using the same field names as Redis.
 struct ServerInfo {
     private let server: RedisServer
     private let snapshot: PeerSnapshot?
 
-    /// O(members + slots), so not on an event loop.
+    /// Takes a snapshot of the peer. This is O(members + slots), so do not call it on an event loop.
     init(_ server: RedisServer) {
         self.server = server
         snapshot = server.snapshot()
     }
 
-    /// Those of the databases' caches on this peer.
+    /// Returns this peer's statistics for the caches that back the databases.
     private func caches() -> [PeerSnapshot.Cache] { server.databases.compactMap { snapshot?.caches[$0.name] } }
 
     private var failedReads: Int {
@@ -55,7 +55,7 @@ struct ServerInfo {
         ]
     }
 
-    /// - Parameter sections: in lower case; none, `all`, `default` or `everything`: all.
+    /// Formats the sections with the given lowercase names. An empty list, `all`, `default` or `everything` selects every section.
     func text(sections names: [String]) -> String {
         let wantsAll = names.isEmpty || !Set(names).isDisjoint(with: ["all", "default", "everything"])
         return sections.filter { wantsAll || names.contains($0.key.lowercased()) }

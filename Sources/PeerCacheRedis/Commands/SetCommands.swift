@@ -1,6 +1,7 @@
 internal import NIOCore
 
-/// Sets and sorted sets as tags of caches, locks and rate limiters use them. They are hashes, of empty values and of scores, and share their commands.
+/// The set and sorted set commands that cache tags, locks and rate limiters need. Both types are stored like hashes and reuse the hash
+/// commands. A set's field values are empty, and a sorted set's field values are the scores.
 extension Command {
     static let sets: [Command] = [
         Command("SADD", -3, .set, [.write, .fast], keys: .one, "Adds members to a set; returns how many are new.", .keys(sadd)),
@@ -117,7 +118,7 @@ extension Command {
     }
 }
 
-/// Numbers that a sorted set is in the order of, written as texts.
+/// Parses and formats the scores of a sorted set, which are stored as text.
 enum Score {
     static func read(_ text: String) -> Double? { Double(text).flatMap { $0.isNaN ? nil : $0 } }
 
@@ -126,10 +127,10 @@ enum Score {
     static func text(_ score: Double) -> String { abs(score) < 1e17 ? Int64(exactly: score).map { "\($0)" } ?? "\(score)" : "\(score)" }
 }
 
-/// The members of a sorted set that a command is about.
+/// The members of a sorted set that a range command such as `ZRANGE` selects.
 private struct SortedRange: Sendable {
     private var isReversed: Bool
-    /// Nil: by places.
+    /// The score bounds, or nil if the range is by rank.
     private var scores: (low: Double, isLowOut: Bool, high: Double, isHighOut: Bool)?
     private var part: Part?
     private var offset = 0

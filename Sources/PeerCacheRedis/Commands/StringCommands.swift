@@ -35,7 +35,7 @@ extension Command {
 
     // MARK: Reading
 
-    /// Of a hash: null, as for MGET.
+    /// Reads a value for `MGET`, which returns null instead of an error if the key holds a collection.
     private static let valueOrNull = KeyOperation.read { state throws(CommandError) -> Reply in
         guard let value = state.value, CollectionValue(of: value) == nil else { return .null }
         return .bytes(value)
@@ -216,6 +216,7 @@ extension Command {
     }
 }
 
+/// Checked arithmetic for the increment commands.
 enum Decimals {
     static func sum(_ number: Int64, _ increment: Int64) throws(CommandError) -> Int64 {
         let (sum, isTooLarge) = number.addingReportingOverflow(increment)
@@ -243,7 +244,7 @@ extension KeyOperation {
         }
     }
 
-    /// Adds to a number, whose life stays. A missing one counts as 0.
+    /// Adds to an integer value and keeps its expiry. A missing key counts as 0.
     static func add(_ number: Int64) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
             var old: Int64 = 0

@@ -1,4 +1,4 @@
-/// Commands of one client that arrived together and want the same, each of one key: the value, or to store one. They cost one request to each owner.
+/// One client's pipelined single-key reads or plain writes. ``RedisHandler`` batches them so that they need only one request per owner.
 struct CommandBatch: Sendable {
     enum Kind: Sendable, Hashable {
         case read
@@ -7,10 +7,10 @@ struct CommandBatch: Sendable {
 
     let kind: Kind
     let database: Int
-    /// Of the commands, for their replies.
+    /// The commands' sequence numbers in the ``ReplyQueue``.
     private(set) var numbers: [Int] = []
     private(set) var steps: [KeyStep] = []
-    /// Of the commands.
+    /// The total size of the commands.
     private(set) var byteCount = 0
 
     init(_ kind: Kind, database: Int) { (self.kind, self.database) = (kind, database) }
@@ -23,7 +23,7 @@ struct CommandBatch: Sendable {
 }
 
 extension KeyPlan {
-    /// Nil: the command is done by itself.
+    /// The kind of batch that this plan can join, or nil if it must run on its own.
     var batchKind: CommandBatch.Kind? {
         guard steps.count == 1, case .single = combination else { return nil }
         return switch steps[0].operation {

@@ -2,22 +2,22 @@ internal import NIOCore
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// One client: reads commands, has them done, and writes the replies in order. All on the connection's event loop. What this process alone can
-/// answer takes no task.
+/// The channel handler for one client connection. It parses commands, dispatches them and writes the replies in order. It is confined to
+/// the connection's event loop, and only starts a task for commands that this process cannot answer immediately.
 final class RedisHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// Commands under way, of one client: fewer after long replies.
+    /// The maximum number of commands in flight per client. Large replies shrink the actual limit, which is `window`.
     private static let runningMax = 128
     private static let longReply = 64 << 10
-    /// Of the commands under way, and of the replies that wait for earlier ones, of one client; then no further command begins.
+    /// No new command starts while the client's in-flight commands, or its queued replies, amount to this many bytes.
     private static let bytesMax = 1 << 20
-    /// Replies are sent when there are so many, and the client's next commands wait if it does not take them.
+    /// Buffered replies are flushed at this size. If the client does not read them, its next commands wait.
     private static let outputBytes = 64 << 10
-    /// What a connection keeps for its next reply.
+    /// The capacity of the largest output buffer that a connection keeps for reuse.
     private static let outputBytesKept = 4 << 10
-    /// For a client to take something of its replies.
+    /// The connection is closed if the client reads none of its pending replies for this long.
     private static let patience = TimeAmount.seconds(60)
 
     private let server: RedisServer
@@ -27,19 +27,19 @@ final class RedisHandler: ChannelInboundHandler {
     private var input = ByteBuffer()
     private var output = ReplyWriter()
     private var queue = ReplyQueue()
-    /// Waits for commands before it.
+    /// The command that is waiting for earlier, conflicting commands to finish.
     private var blocked: (work: Work, access: ReplyQueue.Access)?
-    /// Commands that begin when all that has arrived is understood.
+    /// The batches being collected. They start once the available input has been parsed.
     private var batches: [CommandBatch] = []
-    /// Of the input, counted in ``RedisServer/inputBytes``.
+    /// This connection's share of ``RedisServer/inputBytes``.
     private var countedBytes = 0
-    /// Of commands under way.
+    /// The total size of the commands in flight.
     private var runningBytes = 0
-    /// Commands that may be under way. What they bring is not known before it is here.
+    /// The current limit on commands in flight. It starts low because the size of a reply is unknown until the reply arrives.
     private var window = 4
     private var isWritable = true
     private var isReading = true
-    /// No further command is begun.
+    /// Whether the connection is shutting down, in which case no further commands start.
     private var isEnding = false
     private var isClosed = false
     private var isProceeding = false
@@ -51,7 +51,7 @@ final class RedisHandler: ChannelInboundHandler {
         parser = RespParser(limits: session.isAuthenticated ? server.limits.parser : .stranger)
     }
 
-    // MARK: Events of the channel
+    // MARK: Channel events
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
@@ -78,7 +78,7 @@ final class RedisHandler: ChannelInboundHandler {
         context.fireChannelWritabilityChanged()
     }
 
-    /// Closes when the client has taken nothing for so long.
+    /// Schedules a timeout that closes the connection unless the client reads some of its pending replies.
     private func expectReading(_ context: ChannelHandlerContext) {
         let unsent = Self.unsentBytes(context), bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(in: Self.patience) {
@@ -92,7 +92,7 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        // Commands under way go on: their client may have closed because it wants no reply.
+        // Commands in flight keep running, because the client may have disconnected only because it does not need the replies.
         (isEnding, isClosed, blocked) = (true, true, nil)
         timeout?.cancel()
         input = ByteBuffer()
@@ -113,29 +113,29 @@ final class RedisHandler: ChannelInboundHandler {
         isWritable && blocked == nil && queue.count < window && queue.waitingBytes < Self.bytesMax && runningBytes < Self.bytesMax
     }
 
-    /// Begins what may begin, and sends what there is.
+    /// Starts as many commands as the limits allow and sends the replies that are ready.
     private func proceed(_ context: ChannelHandlerContext) {
-        // Sending may call this again, when the client can take more.
+        // Writing can change the channel's writability and re-enter this method. The outer call then runs another iteration.
         hasNews = true
         guard !isProceeding else { return }
         isProceeding = true
         while hasNews {
             hasNews = false
-            // Replies that were waited for make room for further commands.
+            // Flushing completed replies makes room for more commands.
             flush(context)
             let needsInput = understand(context)
             startBatches(context)
             flush(context)
-            // Nothing else would begin what has arrived already.
+            // If input is still buffered, go around again, because no other event would start those commands.
             if !needsInput, !isEnding, mayBegin { hasNews = true }
         }
         isProceeding = false
-        // Its memory goes back to the channel, which reads into it again.
+        // Drop the reference to the buffer so that the channel can reuse its memory for the next read.
         if input.readableBytes == 0 { input = ByteBuffer() }
         read(context, isEnding || mayBegin)
     }
 
-    /// - Returns: whether it has gone through all that has arrived.
+    /// Parses and dispatches buffered commands. Returns whether it processed all of the input.
     private func understand(_ context: ChannelHandlerContext) -> Bool {
         while !isEnding, mayBegin {
             do throws(ProtocolError) {
@@ -238,16 +238,16 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     private func startBatches(_ context: ChannelHandlerContext) {
-        // One that cannot start makes way for a command that may be the first of the next.
+        // If a batch fails to start, that can unblock a command, which may in turn open a new batch.
         while let batch = batches.popLast() {
             let runner = server.runner(batch.database)
             start(batch.numbers, batch.byteCount, context) { await runner.run(batch) }
         }
     }
 
-    /// - Parameters:
-    ///   - numbers: of the commands that `body` answers, in their order.
-    ///   - byteCount: of these, as it was added to ``runningBytes``.
+    /// Runs `body` in a task and queues its replies.
+    /// - Parameter numbers: The sequence numbers of the commands that `body` answers, in order.
+    /// - Parameter byteCount: The size of those commands, as added to ``runningBytes``.
     private func start(
         _ numbers: [Int], _ byteCount: Int, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> [Reply]
     ) {
@@ -292,13 +292,13 @@ final class RedisHandler: ChannelInboundHandler {
         var bytes = output.buffer
         output.buffer = ByteBuffer()
         context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)
-        // Nearly always the system has it all by now.
+        // Reuse the buffer. The kernel has almost always accepted all of its bytes by now.
         guard bytes.capacity <= Self.outputBytesKept, output.buffer.readableBytes == 0 else { return }
         bytes.clear()
         output.buffer = bytes
     }
 
-    /// Answers what has begun, and closes then.
+    /// Stops accepting commands and closes the connection once those already started have been answered.
     private func end(_ context: ChannelHandlerContext) {
         guard !isEnding else { return }
         isEnding = true
@@ -308,7 +308,7 @@ final class RedisHandler: ChannelInboundHandler {
     private func close(_ context: ChannelHandlerContext) {
         isClosed = true
         let channel = context.channel
-        // Behind what has been written, if the client takes it.
+        // Close after the pending writes have completed, or after a timeout if the client does not read them.
         timeout?.cancel()
         timeout = context.eventLoop.scheduleTask(in: .seconds(10)) { channel.close(promise: nil) }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
@@ -322,17 +322,17 @@ final class RedisHandler: ChannelInboundHandler {
         try? context.channel.syncOptions?.setOption(.autoRead, value: mayRead)
     }
 
-    /// Counts what has arrived of a command. If all clients together send more than there is room for, this one's is given up.
+    /// Accounts for the partially received command, and drops it if all clients together exceed the server's input limit.
     private func countInput() throws(ProtocolError) {
         count(parser.isWithinCommand ? input.readableBytes : 0)
         guard countedBytes > 0, server.inputBytes.load(ordering: .relaxed) > server.limits.inputBytesMax else { return }
         try parser.drop(&input, .noRoom)
-        // Goes past what has arrived, whose memory is free then.
+        // Skip the bytes that have already arrived, which frees their memory.
         _ = try parser.next(&input)
         count(0)
     }
 
-    /// The first 64 KiB are free.
+    /// Updates this connection's share of the server's buffered input. The first 64 KiB are not counted.
     private func count(_ bytes: Int) {
         let now = max(0, bytes - 64 << 10)
         if now == countedBytes { return }
@@ -341,5 +341,5 @@ final class RedisHandler: ChannelInboundHandler {
     }
 }
 
-/// To all connections: they answer what has begun, and close.
+/// The user event that the port fires on every connection at shutdown. Each connection answers its started commands and then closes.
 struct ServerStops: Sendable {}

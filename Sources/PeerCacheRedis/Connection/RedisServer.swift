@@ -3,13 +3,13 @@ internal import PeerCacheCore
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// What all connections of one port share.
+/// The state that all connections of one ``RedisPort`` share, including the databases, limits, scripts and counters.
 final class RedisServer: Sendable {
-    /// Clients choose by it what they send; it is that of the commands that PeerCache has.
+    /// The Redis version whose commands PeerCache implements. Clients use the reported version to decide which commands to send.
     static let version = "7.2.4"
 
     struct Database: Sendable {
-        /// Of the cache.
+        /// The name of the cache.
         let name: String
         let store: any KeyStore
         let changes = ChangeQueue()
@@ -23,9 +23,9 @@ final class RedisServer: Sendable {
     #if Lua
     let luaStates = LuaStates()
     #endif
-    /// For `CLIENT LIST`, by the id of the connection: as each was when it last told something of itself.
+    /// The most recently recorded session of each connection, keyed by connection ID. `CLIENT LIST` displays these.
     let clients = Lock<[Int64: Session]>([:])
-    /// Nil: there is no peer behind it, as in tests.
+    /// Returns a snapshot of the peer, or nil if the server has no peer, as in tests.
     let snapshot: @Sendable () -> PeerSnapshot?
     let started = ClusterClock.monotonicNanoseconds
 
@@ -35,7 +35,7 @@ final class RedisServer: Sendable {
     let connectionsRefused = Atomic<Int>(0)
     let readFailures = ReadFailures()
     private let runners: [KeyRunner]
-    /// Of commands that have arrived in part.
+    /// The buffered bytes of partially received commands across all connections.
     let inputBytes = Atomic<Int>(0)
 
     init(
@@ -50,7 +50,7 @@ final class RedisServer: Sendable {
 
     var hasPassword: Bool { password != nil }
 
-    /// The figures for the admin page.
+    /// The counters shown on the admin page.
     var counters: RedisPortCounters {
         RedisPortCounters(
             clients: connections.load(ordering: .relaxed), clientsMax: limits.connectionsMax, commands: commands.load(ordering: .relaxed),
@@ -61,26 +61,26 @@ final class RedisServer: Sendable {
 
     func runner(_ database: Int) -> KeyRunner { runners[database] }
 
-    /// Keeps what `CLIENT LIST` shows of a connection, while it is open.
+    /// Records a session for `CLIENT LIST`, unless its connection has closed.
     func note(_ session: Session) {
         var session = session
         (session.transaction, session.watched) = (nil, nil)
         clients.withLock { if $0[session.id] != nil { $0[session.id] = session } }
     }
 
-    /// Without a password every one is right, as in Redis.
+    /// Verifies a client's credentials. As in Redis, any password is accepted if none is configured.
     func check(user: [UInt8], password: [UInt8]) throws(CommandError) {
         guard user.elementsEqual("default".utf8), self.password.map({ Self.matches(password, $0) }) ?? true else {
             throw CommandError("WRONGPASS invalid username-password pair or user is disabled.")
         }
     }
 
-    /// A password that was read from a file may begin with a byte-order mark. Clients send it only if they read the same file.
+    /// Also accepts the password without a leading byte-order mark. A password from a file may have one that clients do not send.
     private static func matches(_ attempt: [UInt8], _ password: [UInt8]) -> Bool {
         isEqual(attempt, password) || (password.starts(with: "\u{FEFF}".utf8) && isEqual(attempt, Array(password.dropFirst(3))))
     }
 
-    /// In a time that does not tell how much of it is right.
+    /// Compares in constant time, so that the duration does not reveal how much of the password matched.
     private static func isEqual(_ one: [UInt8], _ other: [UInt8]) -> Bool {
         var difference = one.count ^ other.count
         for index in other.indices { difference |= Int(other[index] ^ (one.isEmpty ? 0 : one[index % one.count])) }

@@ -1,12 +1,13 @@
 internal import NIOCore
 
-/// The replies of one client in the order of its commands, and which of these may run side by side: those of different keys, and reads.
+/// Keeps one client's replies in command order and tells ``RedisHandler`` which commands may run concurrently. Two commands may overlap if
+/// they use different keys or if both only read.
 struct ReplyQueue {
-    /// The keys that a command touches. Equal hashes only make commands wait that need not.
+    /// The hashes of the keys that a command uses. A hash collision is harmless because it only makes a command wait unnecessarily.
     struct Access {
         var keys: [Int] = []
         var isWrite = false
-        /// Of all keys.
+        /// Whether the command involves all keys.
         var concernsAll = false
 
         static let nothing = Access()
@@ -20,19 +21,19 @@ struct ReplyQueue {
     }
 
     private var entries = CircularBuffer<Entry>()
-    /// The number of the command whose entry comes first.
+    /// The sequence number of the first entry.
     private var first = 0
-    /// Commands under way that read a key; of one that writes, -1.
+    /// The number of in-flight readers of each key hash, or -1 if a write is in flight.
     private var users: [Int: Int] = [:]
     private var running = 0
     private var runningForAll = 0
-    /// Of replies that wait for earlier ones.
+    /// The total size of the completed replies that are still queued.
     private(set) var waitingBytes = 0
 
     var isEmpty: Bool { entries.isEmpty }
     var count: Int { entries.count }
 
-    /// Whether a command may begin before all earlier ones have ended.
+    /// Returns whether a command can start without conflicting with the commands in flight.
     func mayStart(_ access: Access) -> Bool {
         if running == 0 { return true }
         if access.concernsAll { return false }
@@ -40,7 +41,7 @@ struct ReplyQueue {
         return runningForAll == 0 && access.keys.allSatisfy { key in users[key].map { $0 > 0 && !access.isWrite } ?? true }
     }
 
-    /// - Returns: the command's number, for its reply.
+    /// Registers a command as in flight and returns the sequence number to pass to `finish`.
     mutating func start(_ access: Access, _ version: RespVersion) -> Int {
         running += 1
         if access.concernsAll { runningForAll += 1 }
@@ -65,13 +66,13 @@ struct ReplyQueue {
         waitingBytes += reply.byteCount
     }
 
-    /// The reply of a command that took no time, behind those that others wait for.
+    /// Queues the reply of a command that completed immediately behind the replies to earlier commands.
     mutating func add(_ reply: Reply, _ version: RespVersion) {
         entries.append(Entry(access: .nothing, version: version, reply: reply))
         waitingBytes += reply.byteCount
     }
 
-    /// The reply whose turn it is; nil: it has not come yet, or there is none.
+    /// Removes and returns the next reply in order. Returns nil if the queue is empty or the oldest command has not finished.
     mutating func next() -> (Reply, RespVersion)? {
         guard let reply = entries.first?.reply else { return nil }
         first += 1
@@ -81,13 +82,13 @@ struct ReplyQueue {
 }
 
 extension Reply {
-    /// Of one reply, as it is written into one piece of memory: a few words of a client can ask for a large value thousands of times.
+    /// The size limit for a reply. Replies are built in one buffer, and a short command can request a large value thousands of times.
     static let bytesMax = 64 << 20
     static let tooLong = Reply.error("ERR the reply would have more than \(bytesMax) bytes: ask for less at once")
 
     var limited: Reply { byteCount > Self.bytesMax ? .tooLong : self }
 
-    /// Of its values, roughly.
+    /// The approximate size of the reply's payload.
     var byteCount: Int {
         switch self {
         case .bytes(let bytes): bytes.readableBytes

@@ -1,32 +1,31 @@
 internal import NIOCore
 
-/// What the server knows of one client.
+/// The protocol state of one client connection. ``RedisHandler`` owns it and uses it to turn each command into ``Work``.
 struct Session: Sendable {
     let id: Int64
-    /// As `host:port`.
+    /// The client's address as `host:port`.
     let address: String
     var name = ""
     var library = ""
     var libraryVersion = ""
     var version = RespVersion.two
     var database = 0
-    /// Whether the client has told the password, or there is none.
+    /// Whether the client has sent the password. This is always true if the port has no password.
     var isAuthenticated: Bool
-    /// Since `MULTI`.
+    /// The transaction that `MULTI` opened, if any.
     var transaction: Transaction?
-    /// Since `WATCH`.
     var watched: WatchedKeys?
 
-    /// As `CLIENT INFO` shows it.
+    /// The session's line in the output of `CLIENT INFO`.
     var line: String {
         "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(transaction.map { "\($0.parts.count)" } ?? "-1") resp=\(version.rawValue) "
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
     }
 }
 
-/// What is to be done for a command.
+/// A parsed and validated command in the form in which ``RedisHandler`` executes it.
 enum Work: Sendable {
-    /// Of which keys. Commands of a client that concern the same ones take effect in their order.
+    /// The keys that a task involves. A client's commands on the same keys take effect in the order in which they were sent.
     enum Concern: Sendable {
         case nothing, all
         case some([[UInt8]], database: Int, isWrite: Bool)
@@ -35,19 +34,19 @@ enum Work: Sendable {
     case reply(Reply)
     case keys(KeyPlan, database: Int)
     case atomic(AtomicCommand)
-    /// Takes longer.
+    /// Asynchronous work that runs in its own task.
     case task(Concern, @Sendable () async -> Reply)
     case transaction(Transaction)
-    /// The connection ends.
+    /// Closes the connection after sending the reply, if there is one.
     case close(Reply?)
 }
 
 extension Session {
-    /// What a command means, given what the client has said before.
+    /// Interprets a command in the context of this session and returns the work to perform.
     mutating func understand(_ arguments: Arguments, _ server: RedisServer) -> Work {
         if let problem = arguments.problem { return refuse(CommandError(problem)) }
         guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else {
-            // A page of the web that has the browser post to this port: what follows is its text, and no commands.
+            // A web page can make a browser send an HTTP request to this port. Disconnect so that its body is not run as commands.
             if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) { return .close(nil) }
             return refuse(isAuthenticated ? Refusals.error(for: arguments) : .notAuthenticated)
         }
@@ -80,13 +79,13 @@ extension Session {
         guard var queued = transaction else { return work(of: command, arguments, server) }
         if command.flags.contains(.isForbiddenInMulti) { return refuse(CommandError("ERR Command not allowed inside a transaction")) }
         if command.name == "WATCH" { return .reply(.error("ERR WATCH inside MULTI is not allowed")) }
-        // Databases that the transaction chooses count for what follows in it.
+        // The command is interpreted now, so that a `SELECT` applies to the rest of the transaction.
         transaction = nil
         let watchedBefore = watched, work = work(of: command, arguments, server)
-        // `UNWATCH` is queued like any command, so it comes too late to have an effect.
+        // `UNWATCH` is queued like any other command, so it would run too late to have an effect.
         watched = watchedBefore
         var bytes = arguments.bytes.readableBytes
-        // It has been made already.
+        // An immediate reply has already been built and stays in memory, so it counts towards the transaction's size.
         if case .reply(let reply) = work { bytes += 2 * reply.byteCount }
         do { try queued.add(work, bytes: bytes) } catch {
             transaction = queued
@@ -124,7 +123,8 @@ extension Session {
         return .reply(.error(error.text))
     }
 
-    /// An argument was too long and has not been kept. The old value goes, as some programs do not look at the error and would go on reading it.
+    /// Rejects a command with an oversized argument that the parser discarded. If the command would have overwritten a value, that value is
+    /// removed, because some programs ignore the error and would keep reading the stale value.
     private mutating func refuseMissing(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
         guard let index = (0..<arguments.count).first(where: { arguments.isMissing($0) }) else { return nil }
         let error = CommandError("ERR an argument has \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")

@@ -4,15 +4,15 @@ internal import PeerCacheCore
 internal import PeerCacheStore
 internal import Synchronization
 
-/// A cache of the peer as the commands see it.
+/// The production ``KeyStore``, which adapts one of the peer's caches for the Redis commands.
 final class CacheStore: KeyStore {
     private let cache: ByteCache
     private let expiry: ExpiryPolicy
-    /// Loaders of other peers show only when they fail.
+    /// Whether a load has failed. A failure is the only way to detect a loader that is registered on another peer.
     private let hasLoadFailed = Atomic(false)
 
     init(cache: ByteCache) {
-        // The policy applies the default, because `PERSIST` has to store values without it.
+        // `ExpiryPolicy` applies the default TTL instead of the cache, because `PERSIST` must be able to store values without it.
         var cache = cache
         expiry = ExpiryPolicy(defaultTTL: cache.defaultTTL.take())
         self.cache = cache

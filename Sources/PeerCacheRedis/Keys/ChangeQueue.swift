@@ -2,35 +2,35 @@ internal import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Changes of the keys of one database. One that other peers take part in costs requests to them, and the next one of the same key has to wait for it.
-/// So what clients of this port want of a key meanwhile is then done together, as one change.
+/// Serializes and combines this port's updates to each key of one database. An update that involves other peers takes network round trips,
+/// and later updates of the same key must wait for it. All updates that queue up in the meantime are then applied as one change.
 final class ChangeQueue: Sendable {
-    /// May run several times, so it only depends on the state.
+    /// One update of a key. It may run several times, so it must depend only on the state passed to it.
     typealias Body = @Sendable (inout KeyState) -> [Reply]
 
     private struct Waiting: Sendable {
         let body: Body
-        /// In monotonic nanoseconds.
+        /// The deadline in monotonic nanoseconds.
         let deadline: Int64
         let continuation: UnsafeContinuation<Turn, Never>
     }
     private enum Turn: Sendable {
-        /// Somebody else has done it.
+        /// Another caller ran this update as part of its batch.
         case done(Result<[Reply], any Error>)
-        /// To be done, with these.
+        /// The caller is now the leader and must apply its own update together with these.
         case lead([Waiting])
     }
 
-    /// Changes that are done together run on the thread of the first one, so scripts are only combined with scripts.
+    /// Identifies a queue. A batch runs on its leader's thread, so scripts are only combined with other scripts.
     private struct Lane: Hashable {
         let key: [UInt8]
         let isScript: Bool
     }
 
-    /// By the keys that are being changed.
+    /// The queued updates of each lane. A lane has an entry, possibly empty, while one of its batches is in progress.
     private let waiting = Lock<[Lane: [Waiting]]>([:])
     private static let countMax = 256
-    /// Scripts may take long. What has not begun by then is left for the next change.
+    /// The time limit for running a batch, because scripts can be slow. Updates that have not started by then move to the next batch.
     private static let nanosecondsMax: Int64 = 20_000_000
 
     func change(
@@ -67,7 +67,7 @@ final class ChangeQueue: Sendable {
                 others.removeFirst(replies.count - 1)
                 return replies[0]
             } catch {
-                // If the leader ran out of time and wrote nothing, those that still have time try again.
+                // If the leader timed out without writing anything, the updates whose deadline has not passed are retried.
                 let now = ClusterClock.monotonicNanoseconds, code = (error as? PeerCacheError)?.code
                 let mayRetry = now >= deadline && (code == .peerUnreachable || code == .overloaded)
                 let failed = mayRetry ? others.prefix { $0.deadline <= now } : others[...]
@@ -78,7 +78,7 @@ final class ChangeQueue: Sendable {
         }
     }
 
-    /// The next one has its turn, with those behind it.
+    /// Makes the next waiting caller the leader of a new batch. `left` holds the updates that the previous batch did not complete.
     private func pass(_ lane: Lane, _ left: [Waiting]) {
         let next = waiting.withLock { waiting in
             let all = left + (waiting[lane] ?? []), next = Array(all.prefix(Self.countMax))

@@ -1,23 +1,23 @@
 internal import NIOCore
 
-/// What is no plain text to Redis. It is one value of the cache: a mark, then its texts, each behind its length of four bytes. Caches change such values as a
-/// whole, and integrations write all fields of a hash at once.
+/// The Redis collection types and their encoding. A collection is stored as one cache value, because caching libraries usually write all of
+/// it at once. The value consists of a type marker followed by the elements, each with a four-byte length prefix.
 enum CollectionValue: String, CaseIterable {
     case hash = "PeerCacheHash1"
     case list = "PeerCacheList1"
     case set = "PeerCacheSet01"
     case zset = "PeerCacheZset1"
 
-    /// Whether an element too many leaves the others. Hashes are cached as a whole, and go as other values do that have become too long.
+    /// Whether an oversized write keeps the existing elements. A hash is cached as a whole, so it is removed like an oversized string.
     var staysWhenFull: Bool { self != .hash }
 
-    /// No text begins so, and other values hardly.
+    /// The type marker. No UTF-8 text starts with these bytes, and other values are very unlikely to.
     private var mark: [UInt8] { [0x00, 0xFF] + Array(rawValue.utf8) }
 
-    /// False: the value is a text.
+    /// A quick check for the marker. If it returns false, the value is definitely a string.
     static func mayBe(_ value: UnsafeRawBufferPointer) -> Bool { value.count >= 16 && value[0] == 0x00 && value[1] == 0xFF }
 
-    /// Nil: the value is a text.
+    /// Reads the type from the marker, or returns nil if the value is a string.
     init?(of value: ByteBuffer) {
         guard value.withUnsafeReadableBytes(Self.mayBe),
             let kind = Self.allCases.first(where: { kind in value.withUnsafeReadableBytes { $0.starts(with: kind.mark) } })
@@ -25,10 +25,10 @@ enum CollectionValue: String, CaseIterable {
         self = kind
     }
 
-    /// As `TYPE` names it.
+    /// Returns the type name that `TYPE` reports for the value.
     static func type(of value: ByteBuffer) -> String { CollectionValue(of: value).map { "\($0)" } ?? "string" }
 
-    /// None when there is no value.
+    /// Decodes the elements of a collection. A missing value has no elements.
     func texts(of value: ByteBuffer?) throws(CommandError) -> [ByteBuffer] {
         guard var value else { return [] }
         guard Self(of: value) == self else { throw .wrongType }

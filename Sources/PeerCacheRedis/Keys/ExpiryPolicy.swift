@@ -3,23 +3,23 @@ internal import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheStore
 
-/// Translates between the expiry that clients see and the time to live in the cache.
+/// Translates between the expiry that Redis clients see and the TTL that ``CacheStore`` stores in the cache.
 ///
-/// **No key expires early.** The cache rounds an expiry down to a tick of 64 ms, so one tick is added to each time to live, and subtracted
-/// from the reported one.
+/// **No key expires early.** The cache rounds an expiry down to a 64 ms tick, so one tick is added to each stored TTL and subtracted from
+/// each reported TTL.
 ///
-/// **The default time to live is not an expiry** to `EXPIRE` with `NX`, `XX`, `GT` or `LT`. An entry has no flag for that, so it is recognised by
-/// its lifetime, from its stamp to its expiry: every write of such a key stores it with the same lifetime, which is slightly above the
-/// configured one. The few values whose explicit expiry gives a similar lifetime carry a tag. Tagging the default ones instead would be
-/// simpler, but tagged values are neither batched nor written to the tier.
+/// **The default TTL does not count as an expiry** for `EXPIRE` with `NX`, `XX`, `GT` or `LT`. Entries have no flag for this, so a default
+/// TTL is recognised by the entry's lifetime from stamp to expiry. Every write of such a key uses the same lifetime, slightly above the
+/// configured one. The few values whose explicit expiry results in a similar lifetime carry a tag. Tagging the values with the default TTL
+/// instead would be simpler, but tagged values are neither batched nor written to the tier.
 struct ExpiryPolicy: Sendable {
     private static let tick = Duration.milliseconds(Tick.milliseconds)
-    /// How long a request or its reply can be under way. A lifetime that is measured at the caller is too long by that delay.
+    /// The longest time that a request or reply can be in flight. A lifetime measured at the caller is overestimated by that delay.
     private static let delayMax = Duration.seconds(3)
     private static let explicitTag = ValueTags([HashedTag(rawValue: 0x6578_706C_6963_6974)])
 
     private let defaultTTL: Duration?
-    /// The time that is added to the default. Beyond one tick, it keeps the default apart from an explicit expiry of the same length.
+    /// The time added to the default TTL. The part beyond one tick distinguishes the default from an explicit expiry of the same length.
     private let defaultPadding: Duration
 
     init(defaultTTL: Duration?) {
@@ -28,13 +28,13 @@ struct ExpiryPolicy: Sendable {
         defaultPadding = ttl > .zero ? Self.tick + min(gap, .milliseconds(400)) : .zero
     }
 
-    /// Returns what to store for an expiry. Nil stands for the default.
+    /// Returns the TTL and tags to store for a client's expiry. Pass nil to use the default TTL.
     func stored(_ ttl: Duration?) -> (ttl: Duration?, tags: ValueTags) {
         guard let ttl else { return (defaultTTL.map { $0 + defaultPadding }, .empty) }
         return (ttl + Self.tick, resemblesDefault(ttl + Self.tick) ? Self.explicitTag : .empty)
     }
 
-    /// - Parameter readAt: the cluster's time when the value was read. It is only evaluated if there is a default.
+    /// Converts a cache entry for clients. `readAt` is the cluster time of the read, and is only evaluated if there is a default TTL.
     func value(_ held: ByteCache.Held, readAt: @autoclosure () -> Stamp) -> HeldValue {
         var value = HeldValue(value: held.value, ttl: nil, stamp: held.stamp)
         guard let left = held.ttl else { return value }
@@ -47,9 +47,9 @@ struct ExpiryPolicy: Sendable {
         return value
     }
 
-    /// - Parameters:
-    ///   - held: the value that is replaced.
-    ///   - hasDefaultTTL: what ``value(_:readAt:)`` has found out about it.
+    /// Converts a command's change to the change to apply to the cache.
+    /// - Parameter held: The entry that is being replaced.
+    /// - Parameter hasDefaultTTL: Whether ``value(_:readAt:)`` found that entry to have the default TTL.
     func change(_ change: KeyChange, of held: ByteCache.Held?, hasDefaultTTL: Bool) -> ByteCache.Change {
         switch change {
         case .keep: return .keep

@@ -1,15 +1,15 @@
 internal import NIOCore
 
-/// The fields of a hash, or of a set, whose members are their names.
+/// A decoded hash, set or sorted set that commands read and modify. The members of a set are stored as field names.
 struct HashValue: Sendable {
     private let kind: CollectionValue
-    /// In the order in which they were added.
+    /// The fields in insertion order.
     private(set) var fields: [(name: ByteBuffer, value: ByteBuffer)] = []
     private(set) var isChanged = false
-    /// Where each name is among them; empty until ``index()``, which costs more than to look for a few fields.
+    /// Maps each name to its position in `fields`. It is empty until ``index()`` is called, because a few linear searches are cheaper.
     private var places: [ByteBuffer: Int] = [:]
 
-    /// Empty when there is no value.
+    /// Decodes a stored value. A missing value produces an empty collection.
     init(_ value: ByteBuffer?, _ kind: CollectionValue = .hash) throws(CommandError) {
         self.kind = kind
         let texts = try kind.texts(of: value)
@@ -23,13 +23,13 @@ struct HashValue: Sendable {
         places.isEmpty ? fields.first { $0.name == name }?.value : places[name].map { fields[$0].value }
     }
 
-    /// Before many fields are looked for.
+    /// Builds the name index. Call this before looking up many fields.
     mutating func index() {
         guard places.isEmpty else { return }
         for (place, field) in fields.enumerated() { places[field.name] = place }
     }
 
-    /// - Returns: whether the field is new.
+    /// Sets a field and returns whether it is new.
     mutating func set(_ name: ByteBuffer, _ value: ByteBuffer) -> Bool {
         isChanged = true
         index()
@@ -42,7 +42,7 @@ struct HashValue: Sendable {
         return true
     }
 
-    /// - Returns: how many of the fields there were.
+    /// Removes the named fields and returns how many of them existed.
     mutating func remove(_ names: Set<ByteBuffer>) -> Int {
         let rest = fields.filter { !names.contains($0.name) }, removed = fields.count - rest.count
         if removed == 0 { return 0 }

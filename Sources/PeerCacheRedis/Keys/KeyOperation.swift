@@ -1,21 +1,21 @@
 internal import NIOCore
 internal import PeerCacheCore
 
-/// A key's value while operations work on it.
+/// The working copy of one key. Operations read and modify it, and the result is then written to the cache as a single ``KeyChange``.
 struct KeyState {
     private(set) var value: ByteBuffer?
-    /// What is left of its life; nil: it does not expire.
+    /// The remaining TTL, or nil if the key does not expire.
     private(set) var ttl: Duration?
-    /// Of the write that the value came from; nil: there was none.
+    /// The stamp of the write that produced the original value, or nil if the key had no value.
     let stamp: Stamp?
     let limits: ServerLimits
     private var isChanged = false
     /// Whether a plain `SET` has replaced the value.
     fileprivate(set) var isOverwritten = false
-    /// The key ends when it would have ended. Its life is not written anew then, which would shift it a little each time.
+    /// Whether the key keeps its original expiry time. If so, the TTL is not rewritten, because each rewrite would shift it slightly.
     private var keepsEnd: Bool
     private var hasDefaultTTL: Bool
-    /// The database's default time to live does not apply.
+    /// Whether the key is exempt from the database's default TTL.
     private var isPersistent: Bool
 
     init(_ held: HeldValue?, _ limits: ServerLimits = .init()) {
@@ -25,17 +25,17 @@ struct KeyState {
 
     var exists: Bool { value != nil }
 
-    /// The expiry that a client has set. The database's default does not count.
+    /// The TTL that a client has set explicitly. This is nil if the key has the database's default TTL.
     var explicitTTL: Duration? { hasDefaultTTL ? nil : ttl }
 
-    /// What is to be done when all operations have been here.
+    /// The change to write to the cache after all operations have run.
     var change: KeyChange {
         guard isChanged else { return .keep }
         guard let value else { return .remove }
         return keepsEnd ? .replace(value) : isPersistent ? .persist(value) : .store(value, ttl: ttl)
     }
 
-    /// The value, when it is a string.
+    /// Returns the value as a string, or throws `WRONGTYPE` if the key holds a collection.
     func string() throws(CommandError) -> ByteBuffer? {
         guard let value else { return nil }
         if CollectionValue(of: value) != nil { throw .wrongType }
@@ -43,17 +43,17 @@ struct KeyState {
     }
 
     mutating func store(_ value: ByteBuffer, ttl: Duration?) {
-        // Commands add the time of day to it.
+        // Cap the TTL so that commands can add the current time to it without overflowing.
         let ttl = ttl.map { min($0, .milliseconds(Int64.max / 2)) }
         if let ttl, ttl <= .zero { return remove() }
         (self.value, self.ttl, isChanged, keepsEnd) = (value, ttl, true, false)
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
-    /// Another value with the old life.
+    /// Replaces the value and keeps the expiry.
     mutating func replace(_ value: ByteBuffer) { (self.value, isChanged) = (value, true) }
 
-    /// As ``replace(_:)``, of a collection. If it would be too long, all that it had stays.
+    /// Like ``replace(_:)``, but for a collection. An oversized list, set or sorted set throws an error and keeps its old elements.
     mutating func replace(_ value: ByteBuffer, _ kind: CollectionValue) throws(CommandError) {
         if kind.staysWhenFull, value.readableBytes > limits.valueBytesMax { throw tooLong(value.readableBytes) }
         replace(value)
@@ -70,7 +70,7 @@ struct KeyState {
         isPersistent = true
     }
 
-    /// Takes the value and the expiry of another key. Returns an error, and changes nothing, if the value is too long for this key's owner.
+    /// Copies the value and expiry of another key. Returns an error and changes nothing if the value is too large for this key's owner.
     mutating func copy(from source: KeyState) -> CommandError? {
         guard let value = source.value else { return nil }
         guard value.readableBytes <= limits.valueBytesMax else { return tooLong(value.readableBytes) }
@@ -84,7 +84,7 @@ struct KeyState {
         (hasDefaultTTL, isPersistent) = (false, false)
     }
 
-    /// A value that has become too long goes: some programs do not look at the error, and would go on reading the old one.
+    /// Removes the key and throws if the new value is too large. Some programs ignore the error and would keep reading the old value.
     fileprivate mutating func checkLength() throws(CommandError) {
         guard isChanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
         remove()
@@ -92,19 +92,19 @@ struct KeyState {
     }
 }
 
-/// What a command does to one key. Several operations of one key can so be one atomic change.
+/// The effect of a command on one key. Because operations are values, several operations on a key can be combined into one atomic change.
 enum KeyOperation: Sendable {
-    /// The value, when it is a string.
+    /// Reads the value as a string, as `GET` does.
     case text
-    /// Changes nothing, and looks only at the value.
+    /// A read-only operation that needs only the value.
     case read(@Sendable (KeyState) throws(CommandError) -> Reply)
-    /// Changes nothing, and looks at what is left of the key's life.
+    /// A read-only operation that needs the remaining TTL.
     case readLife(@Sendable (KeyState) throws(CommandError) -> Reply)
-    /// Replaces the value whatever it was; the reply is OK.
+    /// Replaces the value unconditionally. The reply is `OK`.
     case store(ByteBuffer, ttl: Duration?)
     /// Removes the key. The reply is 1 if it existed.
     case remove
-    /// May run several times, so it only depends on the state.
+    /// A read-modify-write operation. It may run several times, so it must depend only on the state passed to it.
     case change(@Sendable (inout KeyState) throws(CommandError) -> Reply)
 
     var isRead: Bool {
@@ -154,21 +154,21 @@ enum KeyOperation: Sendable {
     }
 }
 
-/// One key of a command and what happens to it.
+/// A key and the operation that a command performs on it.
 struct KeyStep: Sendable {
     var key: [UInt8]
     var operation: KeyOperation
 }
 
-/// All that a command does to keys, and how the answers become one reply.
+/// The steps that a command performs on its keys, and the rule that combines their results into one reply.
 struct KeyPlan: Sendable {
     enum Combination: Sendable {
-        /// There is one step.
+        /// The reply of the plan's only step.
         case single
         case list
-        /// Of the numbers.
+        /// The sum of the steps' integer replies.
         case sum
-        /// OK, unless a step failed.
+        /// `OK`, unless a step failed.
         case ok
     }
 
@@ -179,12 +179,10 @@ struct KeyPlan: Sendable {
 
     init(_ key: [UInt8], _ operation: KeyOperation) { steps = [KeyStep(key: key, operation: operation)] }
 
-    /// A plan that reads the value of one key.
     static func read(_ key: [UInt8], _ body: @escaping @Sendable (KeyState) throws(CommandError) -> Reply) -> KeyPlan {
         KeyPlan(key, .read(body))
     }
 
-    /// A plan that changes one key atomically.
     static func change(_ key: [UInt8], _ body: @escaping @Sendable (inout KeyState) throws(CommandError) -> Reply) -> KeyPlan {
         KeyPlan(key, .change(body))
     }
@@ -194,7 +192,7 @@ struct KeyPlan: Sendable {
     func combine(_ replies: [Reply]) -> Reply {
         switch combination {
         case .single: return (replies.first ?? .null).limited
-        // Clients would take the errors in a list for values.
+        // Return an error on its own, because clients would mistake an error inside a list for a value.
         case .list: return replies.first(where: \.isError) ?? Reply.list(replies).limited
         case .sum, .ok:
             if let error = replies.first(where: \.isError) { return error }

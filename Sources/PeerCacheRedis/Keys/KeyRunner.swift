@@ -4,34 +4,34 @@ internal import PeerCacheCore
 internal import PeerCacheTransport
 internal import Synchronization
 
-/// Does what commands want from keys of one cache. Steps of one key take effect in their order, as one change; those of different keys side by
-/// side.
+/// Executes key plans and batches against one cache on behalf of all connections. Steps on the same key are applied in order as one change,
+/// and steps on different keys run concurrently.
 struct KeyRunner: Sendable {
     let store: any KeyStore
     let changes: ChangeQueue
     let limits: ServerLimits
     let failures: ReadFailures
 
-    /// How far ``runNow(_:_:)`` has got with a command.
+    /// The partial result of ``runNow(_:_:)``, from which the asynchronous path continues.
     struct Progress: Sendable {
-        /// The replies of the steps that are done.
+        /// The reply of each step, or nil if the step has not run yet.
         var replies: [Reply?] = []
-        /// When the first of several keys was read.
+        /// The cluster time at which a multi-key read started.
         var began = Stamp.zero
     }
 
-    /// Keys that are changed at a time.
+    /// The maximum number of keys that are updated concurrently.
     private static let widthMax = 64
-    /// Keys that are read at a time, as long as nothing is known of the size of their values.
+    /// The number of keys in the first batch of a read, when the size of the values is still unknown.
     private static let firstRead = 256
     private static let readMax = 1024
     private static let collectionBytesNowMax = 4 << 10
 
     private func state(_ held: HeldValue?) -> KeyState { KeyState(held, limits) }
 
-    // MARK: At once
+    // MARK: Synchronous fast path
 
-    /// Writes the reply of `GET` to where it is sent from, if this process has the key. False: nothing is written.
+    /// Writes the reply to a `GET` directly to the output buffer if this process can answer it. Otherwise writes nothing and returns false.
     func writeNow(_ plan: KeyPlan, _ version: RespVersion, to output: inout ReplyWriter) -> Bool {
         guard plan.steps.count == 1, case .text = plan.steps[0].operation else { return false }
         var isText = true
@@ -44,11 +44,10 @@ struct KeyRunner: Sendable {
         return true
     }
 
-    /// Does what this process alone can decide, without waiting.
-    /// - Returns: the command's reply, or nil if ``run(_:_:)`` has to finish it.
+    /// Runs as much of the plan as this process can without suspending. Returns the reply, or nil if ``run(_:_:)`` must finish the plan.
     func runNow(_ plan: KeyPlan, _ progress: inout Progress) -> Reply? {
         if plan.steps.count == 1, case .single = plan.combination {
-            // Nothing else is allocated for most commands.
+            // Most commands take this path, which avoids allocating the array of replies.
             if let reply = refusal(of: plan.steps[0]) ?? runNow(plan.steps[0]) { return reply.limited }
             progress.replies = [nil]
             return nil
@@ -60,10 +59,10 @@ struct KeyRunner: Sendable {
         return plan.combine(progress.replies.map { $0 ?? .null })
     }
 
-    /// The keys that can exist.
+    /// Returns the plan's keys, except those that are too long to exist.
     private func keys(of plan: KeyPlan) -> [[UInt8]] { plan.steps.map(\.key).filter { $0.count <= limits.keyBytesMax } }
 
-    /// - Returns: whether all are done.
+    /// Runs steps until one of them cannot complete synchronously. Returns whether all steps completed.
     private func runNow(_ steps: [KeyStep], _ replies: inout [Reply?]) -> Bool {
         var bytes = 0
         for (index, step) in steps.enumerated() {
@@ -81,7 +80,7 @@ struct KeyRunner: Sendable {
         case .text, .read:
             var held: HeldValue?
             guard store.getNow(step.key, { held = HeldValue(value: ByteBuffer(bytes: $0), ttl: nil) }) != nil else { return nil }
-            // All of it would be looked through on the event loop.
+            // Decoding a large collection would hold up the event loop.
             if let value = held?.value, value.readableBytes > Self.collectionBytesNowMax, CollectionValue(of: value) != nil { return nil }
             var state = state(held)
             return step.operation.run(&state)
@@ -96,22 +95,22 @@ struct KeyRunner: Sendable {
         }
     }
 
-    // MARK: With others
+    // MARK: Asynchronous path
 
-    /// Finishes a command that uses one key, or that only reads.
+    /// Finishes a single-key or read-only command.
     func run(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         guard plan.steps.count > 1 else { return plan.combine(await run(plan.steps, progress.replies)) }
         return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
     }
 
-    /// Reads several keys without locks, and locks and reads them again if one of them was written in the meantime. A strict cache
-    /// always needs the locks, so it reads without them only to run its loader.
+    /// Reads several keys without locks, and reads them again under locks if any of them was written in the meantime. A strict cache always
+    /// needs the locks, so it performs the unlocked read only to run its loader.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.loads
         let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.unansweredReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
-        // The lock timeout starts before validation. If a read has failed, it starts before the reads, because locking probably fails too.
+        // The lock timeout starts before validation. If a read failed, it starts before the reads, because locking will probably fail too.
         let lockStart = store.unansweredReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
         guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.began) else { return reply }
         do {
@@ -143,7 +142,7 @@ struct KeyRunner: Sendable {
         return .ok
     }
 
-    /// The values of an `MSET`; nil: it is another command, or has a step that is refused.
+    /// Returns the key-value pairs of an `MSET`, or nil if the plan is another command or one of its steps is rejected.
     private func values(_ plan: KeyPlan) -> [(key: [UInt8], value: ByteBuffer)]? {
         guard case .ok = plan.combination, plan.steps.count > 1 else { return nil }
         var values: [(key: [UInt8], value: ByteBuffer)] = []
@@ -154,7 +153,7 @@ struct KeyRunner: Sendable {
         return values
     }
 
-    /// Does the steps that have no reply yet.
+    /// Runs the steps that have no reply yet and returns the replies of all steps.
     func run(_ steps: [KeyStep], _ replies: [Reply?]) async -> [Reply] {
         var replies = replies
         for (index, step) in steps.enumerated() where replies[index] == nil { replies[index] = refusal(of: step) }
@@ -169,7 +168,7 @@ struct KeyRunner: Sendable {
         return replies.map { $0 ?? .null }
     }
 
-    /// What several commands want, each of one key.
+    /// Runs a batch of single-key commands and returns their replies in order.
     func run(_ batch: CommandBatch) async -> [Reply] {
         let steps = batch.steps
         switch batch.kind {
@@ -179,13 +178,14 @@ struct KeyRunner: Sendable {
                 if case .store(let value, _) = step.operation { (step.key, value) } else { (step.key, ByteBuffer()) }
             }
             return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
-        case .read where store.loads: return await runEach(steps)  // a loader that fails must not run again for the sake of the others
+        // If one load failed, retrying the batch key by key would run that loader again.
+        case .read where store.loads: return await runEach(steps)
         case .read: return await store.withReadDeadline(keyCount: steps.count) { await readTogether(steps) }
         }
     }
 
     private func readTogether(_ steps: [KeyStep]) async -> [Reply] {
-        // If one of them fails, the others have their values nevertheless.
+        // If the batch fails, read each key separately so that one failing key does not affect the others.
         guard let values = try? await store.getMany(steps.map(\.key)) else { return await runEach(steps) }
         return zip(steps, values).map { step, value in
             var state = self.state(value.map { HeldValue(value: $0, ttl: nil) })
@@ -250,7 +250,7 @@ struct KeyRunner: Sendable {
         }
     }
 
-    /// All steps of one key.
+    /// Runs the steps on one key as a single read or atomic change.
     private func run(_ steps: [KeyStep], of key: [UInt8], _ together: ReplyBytes = .init()) async -> [Reply] {
         let own = Atomic(0)
         do {
@@ -271,9 +271,9 @@ struct KeyRunner: Sendable {
         }
     }
 
-    // MARK: Refusals
+    // MARK: Errors
 
-    /// Nil: the step may run. What cannot be in the cache is not there, so only writes are refused.
+    /// Returns the reply for a step whose key is too long, or nil if the step may run. A read sees a missing key, and a write fails.
     private func refusal(of step: KeyStep) -> Reply? {
         guard step.key.count > limits.keyBytesMax else { return nil }
         guard step.operation.isRead else {
@@ -283,8 +283,8 @@ struct KeyRunner: Sendable {
         return step.operation.run(&state)
     }
 
-    /// A cache that cannot answer a read has nothing for the caller, who then does without: few programs catch errors of their cache. Nil:
-    /// it counts as a miss.
+    /// Returns the error reply for a failed read, or nil if the failure should be reported as a miss. Most failures become misses because
+    /// few programs handle cache errors, whereas all of them can handle a miss.
     private func hide(_ error: any Error) -> Reply? {
         if error is LockedKeys.TooLarge { return .error(CommandError(error).text) }
         if let error = error as? PeerCacheError, [.incompatibleCache, .invalidConfiguration].contains(error.code) {
@@ -295,16 +295,16 @@ struct KeyRunner: Sendable {
     }
 }
 
-/// Reads whose errors clients have not seen.
+/// Counts the failed reads that were reported to clients as misses. `INFO` shows the count.
 final class ReadFailures: Sendable {
     let count = Atomic(0)
 }
 
-/// What steps that run side by side answer together: a transaction can ask for large values thousands of times.
+/// Limits the total reply size of steps that run concurrently, because a transaction can request large values thousands of times.
 private final class ReplyBytes: Sendable {
     private let sum = Atomic(0)
 
-    /// - Parameter own: what those of the same key have answered, which may run again.
+    /// Runs the steps on one key. `own` tracks this key's share of the total, so that a retry is not counted twice.
     func run(_ steps: [KeyStep], _ state: inout KeyState, _ own: borrowing Atomic<Int>) -> [Reply] {
         sum.wrappingSubtract(own.exchange(0, ordering: .relaxed), ordering: .relaxed)
         var replies: [Reply] = []
@@ -323,7 +323,7 @@ extension CommandError {
         CommandError("ERR the key has \(key.count) bytes; PeerCache takes keys of up to \(limits.keyBytesMax)")
     }
 
-    /// What a failed operation of a cache means to a client. `TRYAGAIN` where nothing has happened and a second attempt may help.
+    /// Converts a cache error to a Redis error. The code is `TRYAGAIN` if nothing has changed and a retry may succeed.
     init(_ error: any Error) {
         if error is LockedKeys.TooLarge {
             self.init("ERR the values of the keys have more than \(Reply.bytesMax) bytes together: use fewer keys at once")

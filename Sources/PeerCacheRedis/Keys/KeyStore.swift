@@ -2,25 +2,25 @@ internal import NIOCore
 internal import PeerCache
 internal import PeerCacheCore
 
-/// A key's value as clients see it.
+/// A stored value and its metadata, as the Redis commands see them.
 struct HeldValue: Sendable, Hashable {
     var value: ByteBuffer
-    /// The time until it expires, or nil if it does not.
+    /// The remaining TTL, or nil if the value does not expire.
     var ttl: Duration?
-    /// Changes with every write of the key.
+    /// The stamp of the key's last write.
     var stamp = Stamp.zero
     /// Whether `ttl` comes from the database's default rather than from a client.
     var hasDefaultTTL = false
 }
 
-/// What becomes of a key.
+/// The write that a command applies to a key.
 enum KeyChange: Sendable, Hashable {
     case keep, remove
-    /// If `ttl` is nil, the database's default applies.
+    /// Stores a value. If `ttl` is nil, the database's default TTL applies.
     case store(ByteBuffer, ttl: Duration?)
-    /// Stores a value that does not expire, even if the database has a default time to live.
+    /// Stores a value that does not expire, even if the database has a default TTL.
     case persist(ByteBuffer)
-    /// Another value that ends when the held one would have.
+    /// Replaces the value and keeps the current expiry time.
     case replace(ByteBuffer)
 
     var value: ByteBuffer? {
@@ -31,91 +31,91 @@ enum KeyChange: Sendable, Hashable {
     }
 }
 
-/// A key as it was when it was locked.
+/// The state of a key at the time it was locked.
 struct LockedEntry: Sendable {
     var held: HeldValue?
-    /// Changes with every write of the key, including a removal.
+    /// A stamp that changes with every write of the key, including a removal.
     var version = Stamp.zero
-    /// The longest value that the key's owner accepts.
+    /// The size of the largest value that the key's owner accepts.
     var valueBytesMax = Int.max
 }
 
-/// Keys of one cache that are locked.
+/// The locks that a command holds on keys of one cache, together with the entries that were read under those locks.
 protocol KeyLocks: Sendable {
     subscript(key: [UInt8]) -> LockedEntry { get }
-    /// Whether a placement change may have ended a lock before its lease.
+    /// Whether a placement change may have released a lock before its lease ran out.
     var mayHaveExpiredEarly: Bool { get }
     /// Writes a key and releases its lock.
-    /// - Parameter isOverwrite: whether a plain `SET` has replaced the value. Other regions then drop theirs.
-    /// - Returns: false if the lock was lost, so that ``writeWithoutLock(_:to:)`` is needed.
+    /// - Parameter isOverwrite: Whether a plain `SET` replaced the value. If so, other regions invalidate the key.
+    /// - Returns: False if the lock was lost, in which case the caller must use ``writeWithoutLock(_:to:)``.
     func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool
     /// Writes a key whose lock was lost, and throws if the key has changed since it was locked.
     func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws
     /// Counts each key as a hit or a miss in the cache's statistics.
     func countReads()
-    /// Releases the locks, except those that will be released by writes.
+    /// Releases all locks except those on the `kept` keys, which are released when they are written.
     func release(except kept: Set<[UInt8]>)
 }
 
-/// What the commands need of one cache.
+/// The cache operations on which the Redis commands are built. ``CacheStore`` implements them for a peer, and tests use an in-memory store.
 protocol KeyStore: Sendable {
     /// Whether reads of missing keys are known to run a loader.
     var loads: Bool { get }
     /// The number of reads that returned a miss instead of an error, because the key's owner did not answer.
     var unansweredReads: Int { get }
     func get(_ key: [UInt8]) async throws -> HeldValue?
-    /// In the order of the keys.
+    /// Returns the values in the order of the keys.
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?]
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws
-    /// One request for each owner. Throws the first error; others may have been written.
+    /// Writes the values with one request per owner. Throws the first error, in which case other values may still have been written.
     func setMany(_ values: [(key: [UInt8], value: ByteBuffer)]) async throws
-    /// The same for different keys, of which each succeeds or fails alone.
-    /// - Returns: the errors, in the order of the values.
+    /// Like `setMany`, but the keys must be distinct and each write succeeds or fails independently. Returns each write's error, in order.
     func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?]
     func removeAll() async throws
-    /// Calls `decide` with what is held, again if that has changed meanwhile, and does what it says.
+    /// Calls `decide` with the current value and applies the change that it returns. Calls it again if the value changed in the meantime.
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result
-    /// The time that a command on one key may take, in nanoseconds.
+    /// The timeout for a single-key command, in nanoseconds.
     var callTimeout: Int64 { get }
     /// Runs the operations of a command under its deadline, which is a monotonic time.
     func withDeadline<Result>(_ deadline: Int64, _ body: () async throws -> Result) async throws -> Result
-    /// Cursors are below it.
+    /// The exclusive upper bound for cursors.
     var cursorEnd: Int { get }
-    /// Some of the keys; the next ones from `next` on, nil: there are no more. Begins with 0.
+    /// Returns one page of keys and the cursor of the next page, which is nil after the last page. The first cursor is 0.
     func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?)
 
-    // MARK: Several keys
+    // MARK: Multi-key commands
 
     /// Whether the cache supports only reads and plain writes.
     var isStrict: Bool { get }
     /// Throws the error of ``change(_:_:)`` if the cache is strict.
     func refuseIfStrict() throws
-    /// Locks and reads distinct keys, within `LockedKeys.retrying`. Returns nil if an owner runs a version without locks.
-    /// - Parameter valueBytesMax: the limit for all values together, or nil if their bytes are not needed. A strict cache then reads nothing.
+    /// Locks and reads distinct keys. Call it inside `LockedKeys.retrying`. Returns nil if an owner runs a version without key locks.
+    /// - Parameter valueBytesMax: The limit on the values' total size, or nil to skip the values. With nil, a strict cache reads nothing.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)?
     /// Runs the reads of one command under one deadline, unless the cache has a loader.
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result
-    /// The cluster's time.
+    /// The current cluster time.
     var now: Stamp { get }
-    /// Whether reads of the keys that began after `stamp`, and have finished, form a consistent snapshot.
+    /// Returns whether completed reads of the keys that began after `stamp` form a consistent snapshot.
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool
 
-    // MARK: At once, where this process alone decides
+    // MARK: Synchronous fast paths that need no other peer
 
-    /// Nil: only ``get(_:)`` can tell. Otherwise whether the key has a value, with which `body` was called.
+    /// Calls `body` with the value and returns true on a hit. Returns false on a miss, and nil if the caller must use ``get(_:)``.
     func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool?
-    /// If this returns false, only ``areUnchanged(_:since:)`` can tell.
+    /// Validates a snapshot locally. If this returns false, the caller must use ``areUnchanged(_:since:)``.
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool
-    /// False: nothing happened, ``set(_:_:ttl:)`` is needed.
+    /// Writes the value locally if possible. If this returns false, nothing changed and the caller must use ``set(_:_:ttl:)``.
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool
-    /// Nil: nothing happened, ``change(_:_:)`` is needed.
+    /// Applies the change locally if possible. If this returns nil, nothing changed and the caller must use ``change(_:_:)``.
     func changeNow<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) -> (KeyChange, Result)) throws -> Result?
 }
 
 extension KeyStore {
     var unansweredReads: Int { 0 }
 
-    /// As ``change(_:_:)``. A value that is too long for the key's owner, which may take less than this peer, removes the old one as it does here.
+    /// Like ``change(_:_:)``, but if the key's owner rejects the value as too large, removes the old value as this peer would. The owner
+    /// may have a lower size limit than this peer.
     func changeOrRemove<Result: Sendable>(_ key: [UInt8], _ decide: (HeldValue?) throws -> (KeyChange, Result)) async throws -> Result {
         var staysWhenFull = false
         do {

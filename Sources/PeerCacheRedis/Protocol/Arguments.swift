@@ -1,16 +1,16 @@
 internal import NIOCore
 
-/// The arguments of one command, its name among them, as they lie in what the client sent.
+/// The arguments of one command, including its name at index 0. ``RespParser`` produces them as ranges of the received bytes.
 package struct Arguments: Sendable {
     struct Place: Sendable, Hashable {
-        /// From the reader index of `bytes` on; -1: the argument was too long and has not been kept.
+        /// The offset from the reader index of `bytes`, or -1 if the argument was too long and was discarded.
         var start: Int
         var count: Int
     }
 
     var bytes = ByteBuffer()
     var places: [Place] = []
-    /// Why the command as a whole has not been kept.
+    /// The reason why the parser discarded the whole command, if it did.
     package internal(set) var problem: Problem?
 
     package enum Problem: Sendable, Hashable {
@@ -19,7 +19,7 @@ package struct Arguments: Sendable {
 
     package init() {}
 
-    /// Arguments of their own memory.
+    /// Copies the given arguments into a new buffer.
     package init(_ arguments: [[UInt8]]) { for argument in arguments { append(argument) } }
 
     mutating func append(_ argument: some Collection<UInt8>) {
@@ -35,10 +35,10 @@ package struct Arguments: Sendable {
 
     package var count: Int { places.count }
 
-    /// Whether an argument was too long to be kept.
+    /// Returns whether an argument was discarded because it was too long.
     package func isMissing(_ index: Int) -> Bool { places[index].start < 0 }
 
-    /// How long an argument is, also one that has not been kept.
+    /// Returns the length of an argument, even if it was discarded.
     package func byteCount(_ index: Int) -> Int { places[index].count }
 
     func withBytes<Result>(_ index: Int, _ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
@@ -49,10 +49,10 @@ package struct Arguments: Sendable {
         }
     }
 
-    /// An argument in memory of its own.
+    /// Returns a copy of an argument.
     package func array(_ index: Int) -> [UInt8] { withBytes(index) { Array($0) } }
 
-    /// An argument that shares the memory of what was read.
+    /// Returns an argument as a slice that shares storage with the input buffer.
     func buffer(_ index: Int) -> ByteBuffer {
         let place = places[index]
         guard place.start >= 0 else { return ByteBuffer() }
@@ -61,8 +61,7 @@ package struct Arguments: Sendable {
 
     func text(_ index: Int) -> String { withBytes(index) { String(decoding: $0, as: UTF8.self) } }
 
-    /// Whether an argument is this word, in upper or lower case.
-    /// - Parameter word: in upper case.
+    /// Returns whether an argument equals `word`, ignoring case. `word` must be uppercase.
     func has(_ word: StaticString, at index: Int) -> Bool {
         withBytes(index) { bytes in
             guard bytes.count == word.utf8CodeUnitCount else { return false }
@@ -73,7 +72,7 @@ package struct Arguments: Sendable {
 
     static func upper(_ byte: UInt8) -> UInt8 { 0x61...0x7A ~= byte ? byte & 0xDF : byte }
 
-    /// A whole number as Redis reads it: no plus, no spaces, no leading zeros.
+    /// Parses an argument as an integer. Like Redis, this rejects a plus sign, spaces and leading zeros.
     func integer(_ index: Int) -> Int64? { withBytes(index) { Self.integer($0) } }
 
     static func integer(_ bytes: UnsafeRawBufferPointer) -> Int64? {

@@ -1,6 +1,6 @@
-/// A command as people type it into a terminal: words, also in quotes as Redis has them.
+/// Parses inline commands, which people type into a terminal. Words are separated by spaces and may be quoted as in Redis.
 enum InlineCommand {
-    /// The words of a line; nil: a quote is missing, or something stands directly behind one.
+    /// Splits a line into words. Returns nil if a quote is not closed, or if a closing quote is followed by anything but whitespace.
     static func split(_ line: [UInt8]) -> [[UInt8]]? {
         var words: [[UInt8]] = [], index = 0
         while true {
@@ -23,7 +23,7 @@ enum InlineCommand {
 
     private static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || 0x09...0x0D ~= byte || byte == 0 }
 
-    /// False: the quote does not end.
+    /// Appends the contents of a quoted string to `word`. Returns false if the closing quote is missing.
     private static func quoted(_ line: [UInt8], _ index: inout Int, by quote: UInt8, into word: inout [UInt8]) -> Bool {
         while index < line.count {
             let byte = line[index]
@@ -35,7 +35,7 @@ enum InlineCommand {
             }
             let next = line[index]
             if quote == UInt8(ascii: "'") {
-                // Only the quote itself can be escaped.
+                // Within single quotes, only the quote itself can be escaped.
                 if next == quote { index += 1 }
                 word.append(next == quote ? next : byte)
                 continue

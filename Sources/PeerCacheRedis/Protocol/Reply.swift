@@ -1,26 +1,26 @@
 package import NIOCore
 
-/// The answer to a command, before it is known how the client wants it written.
+/// The reply to a command, independent of the protocol version. ``ReplyWriter`` encodes it as RESP2 or RESP3.
 package enum Reply: Sendable, Hashable {
-    /// A short text in one line.
+    /// A short single-line string.
     case status(String)
-    /// One line; its first word is the code that clients go by.
+    /// A single-line error message. Its first word is the error code on which clients match.
     case error(String)
     case integer(Int64)
     case bytes(ByteBuffer)
-    /// Text for people; in the older protocol no different from ``bytes(_:)``.
+    /// Human-readable text. RESP2 encodes it like ``bytes(_:)``.
     case text(String)
-    /// A number that is no whole one; in the older protocol as ``bytes(_:)``.
+    /// A floating-point number. RESP2 encodes it like ``bytes(_:)``.
     case decimal(String)
     case null
-    /// No list; in the newer protocol the same as ``null``.
+    /// A null array. RESP3 encodes it like ``null``.
     case noList
     case list([Reply])
-    /// In no order; in the older protocol as ``list(_:)``.
+    /// An unordered collection. RESP2 encodes it like ``list(_:)``.
     case set([Reply])
-    /// Keys and values by turns.
+    /// Alternating keys and values.
     case map([Reply])
-    /// As ``map(_:)``, when a key can come several times: in the newer protocol a list of pairs.
+    /// Like ``map(_:)``, but keys may repeat. RESP3 encodes it as a list of pairs.
     case pairs([Reply])
 
     static let ok = Reply.status("OK")
@@ -30,13 +30,12 @@ package enum Reply: Sendable, Hashable {
     static func value(_ bytes: ByteBuffer?) -> Reply { bytes.map { .bytes($0) } ?? .null }
     static func bool(_ isTrue: Bool) -> Reply { .integer(isTrue ? 1 : 0) }
 
-    /// Whether it says that something went wrong.
     var isError: Bool { if case .error = self { true } else { false } }
 }
 
-/// A refusal, in the words that the client gets.
+/// An error that a command throws, and that the client receives as an error reply.
 struct CommandError: Error, Hashable {
-    /// The first word is the code.
+    /// The message, whose first word is the error code.
     var text: String
 
     init(_ text: String) { self.text = text }

@@ -1,12 +1,12 @@
 package import NIOCore
 
-/// Which form of the protocol a client has chosen.
+/// The protocol version that a client has selected with `HELLO`.
 package enum RespVersion: Int, Sendable {
     case two = 2
     case three = 3
 }
 
-/// Writes replies in the client's form of the protocol.
+/// Encodes replies into a buffer in the client's protocol version.
 package struct ReplyWriter: Sendable {
     package var buffer = ByteBuffer()
 
@@ -55,7 +55,7 @@ package struct ReplyWriter: Sendable {
 
     package mutating func writeListHead(_ count: Int) { head(0x2A, Int64(count)) }
 
-    /// A bulk string.
+    /// Writes a bulk string.
     package mutating func write(_ bytes: UnsafeRawBufferPointer) {
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: bytes.count + 24) { target in
             var end = Self.put(0x24, Int64(bytes.count), into: target)
@@ -70,8 +70,7 @@ package struct ReplyWriter: Sendable {
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 24) { Self.put(sign, number, into: $0) }
     }
 
-    /// Writes a sign, a number and the end of the line: at most 23 bytes.
-    /// - Returns: how many.
+    /// Writes a type byte, a number and CRLF. Returns the number of bytes written, which is at most 23.
     private static func put(_ sign: UInt8, _ number: Int64, into target: UnsafeMutableRawBufferPointer) -> Int {
         var rest = number.magnitude, digits = 1, scale = rest
         while scale >= 10 {
@@ -91,7 +90,7 @@ package struct ReplyWriter: Sendable {
         return end + 2
     }
 
-    /// A text that may repeat what a client sent: what would end the line becomes a space.
+    /// Writes a single-line reply. The text may echo client input, so control characters that could end the line are replaced with spaces.
     private mutating func line(_ sign: UInt8, _ text: String) {
         var text = text
         text.withUTF8 { text in

@@ -1,26 +1,25 @@
 package import NIOCore
 
-/// What a client sent is not the protocol, so nothing behind it can be understood: the connection ends.
+/// An error for input that violates the protocol. Nothing after such input can be parsed, so the connection is closed.
 package struct ProtocolError: Error, Hashable {
     package let reason: String
 }
 
-/// Splits what a client sends into commands: arrays of bulk strings, and lines as people type them. Keeps its place in a command that has not
-/// arrived completely, and holds no more of it than the limits allow: what is too long is read to its end and reported.
+/// An incremental parser that splits a client's input into commands, which are either arrays of bulk strings or inline commands. It never
+/// buffers more of a command than the limits allow. Oversized input is skipped to its end and then reported.
 package struct RespParser: Sendable {
     package struct Limits: Sendable {
-        /// Arguments of a command, its name among them.
+        /// The maximum number of arguments in a command, including its name.
         package var argumentsMax = 65_536
-        /// Of one argument.
         package var argumentBytesMax = 8 << 20
-        /// Of all arguments together, with their lengths.
+        /// The maximum total size of a command's arguments, including their length prefixes.
         package var commandBytesMax = 32 << 20
-        /// End the connection at the first breach, as for clients that have not said who they are.
+        /// Whether exceeding a limit closes the connection. This is set for unauthenticated clients.
         package var isFinal = false
 
         package init() {}
 
-        /// For clients that have not said who they are: room for AUTH and HELLO.
+        /// The limits for unauthenticated clients, which leave just enough room for `AUTH` and `HELLO`.
         static var stranger: Limits {
             var limits = Limits()
             (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax, limits.isFinal) = (10, 16 << 10, 64 << 10, true)
@@ -30,34 +29,34 @@ package struct RespParser: Sendable {
 
     private enum Step: Sendable {
         case start
-        /// Before the length of an argument.
+        /// The parser expects the length prefix of an argument.
         case length
         case argument(count: Int)
-        /// In an argument that is not kept.
+        /// The parser is skipping an argument that it discards.
         case skipped(left: Int)
     }
 
-    /// What Redis takes, and so what clients may believe in.
+    /// The largest bulk string that Redis accepts, and therefore the largest that a client may send.
     static let bulkBytesMax = 512 << 20
     static let lineBytesMax = 64 << 10
-    /// `*` or `$`, a number, and the end of the line.
+    /// The maximum length of a header, which consists of `*` or `$`, a number and CRLF.
     private static let headerBytesMax = 32
 
     package var limits: Limits
-    /// The command that ``next(_:)`` found, until its next call.
+    /// The command that ``next(_:)`` parsed. It is valid until the next call.
     package private(set) var command = Arguments()
     private var step = Step.start
     private var argumentsLeft = 0
     private var commandBytes = 0
-    /// What has been understood of the command, from the reader index on.
+    /// The number of bytes of the current command that have been parsed, counted from the reader index.
     private var position = 0
 
     package init(limits: Limits = .init()) { self.limits = limits }
 
-    /// Whether a command has arrived in part.
+    /// Whether a command has been partially received.
     package var isWithinCommand: Bool { if case .start = step { false } else { true } }
 
-    /// Takes the next command off the input: it is in ``command`` then. False: more has to arrive.
+    /// Consumes the next command from the input and stores it in ``command``. Returns false if more input is needed.
     package mutating func next(_ input: inout ByteBuffer) throws(ProtocolError) -> Bool {
         while true {
             switch step {
@@ -93,7 +92,7 @@ package struct RespParser: Sendable {
                 guard let count = try number(input, "invalid bulk length") else { return false }
                 guard 0...Self.bulkBytesMax ~= count else { throw ProtocolError(reason: "invalid bulk length") }
                 argumentsLeft -= 1
-                // What is too long leaves a gap where its last piece was, and so counts, too.
+                // A discarded argument counts too, because its last chunk stays in the buffer as a gap between the other arguments.
                 commandBytes += min(count, limits.argumentBytesMax) + 8
                 if command.problem == nil, commandBytes > limits.commandBytesMax { try drop(&input, .tooLong) }
                 if command.problem != nil {
@@ -120,7 +119,7 @@ package struct RespParser: Sendable {
         }
     }
 
-    /// Gives up the command that is arriving: nothing of it is kept any more, and it is reported when it has ended.
+    /// Discards the command that is being received. The rest of it is skipped, and `problem` is reported once the command is complete.
     package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.Problem) throws(ProtocolError) {
         if limits.isFinal { throw ProtocolError(reason: "unauthenticated multibulk length") }
         if case .argument(let count) = step { step = .skipped(left: count + 2) }
@@ -130,7 +129,7 @@ package struct RespParser: Sendable {
         position = 0
     }
 
-    // MARK: Steps
+    // MARK: Parsing steps
 
     private mutating func finish(_ input: inout ByteBuffer) {
         if command.problem == nil { command.bytes = input.getSlice(at: input.readerIndex, length: position) ?? ByteBuffer() }
@@ -138,11 +137,11 @@ package struct RespParser: Sendable {
         step = .start
     }
 
-    /// False: the end has not arrived yet.
+    /// Skips the remaining `left` bytes of a discarded argument. Returns false if its end has not arrived yet.
     private mutating func skip(_ left: Int, _ input: inout ByteBuffer) -> Bool {
         let arrived = input.readableBytes - position
         if arrived > left || command.problem != nil {
-            // The gap stays between the arguments, as it is no longer than what was read at once.
+            // Leave the skipped bytes as a gap between the arguments. The gap is never larger than one read from the socket.
             position += min(left, arrived)
         } else {
             input.moveWriterIndex(to: input.readerIndex + position)
@@ -155,7 +154,7 @@ package struct RespParser: Sendable {
         return arrived >= left
     }
 
-    /// The number behind the sign at the position, and moves behind it. Nil: its line has not arrived completely.
+    /// Parses the number that follows the type byte at `position` and advances past it. Returns nil if the line is incomplete.
     private mutating func number(_ input: ByteBuffer, _ failure: String) throws(ProtocolError) -> Int? {
         enum Found { case number(Int, end: Int), unfinished, wrong }
         let found: Found = input.withUnsafeReadableBytes { bytes in
@@ -186,7 +185,7 @@ package struct RespParser: Sendable {
         }
     }
 
-    /// Takes a line without its end off the input. Nil: it has not arrived completely.
+    /// Consumes one line from the input and returns it without its terminator. Returns nil if the line is incomplete.
     private func line(_ input: inout ByteBuffer) throws(ProtocolError) -> [UInt8]? {
         let seen = input.readableBytesView.prefix(Self.lineBytesMax + 1)
         guard let end = seen.firstIndex(of: 0x0A) else {

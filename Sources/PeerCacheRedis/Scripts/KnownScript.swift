@@ -1,8 +1,8 @@
 internal import NIOCore
 
-/// A script that cache libraries send, and the operation of one key that it stands for. These run without Lua, and faster than there.
+/// A native implementation of a single-key script that caching libraries send. It needs no Lua interpreter and runs faster than Lua would.
 struct KnownScript: Sendable {
-    /// As ``essence(of:)`` has it.
+    /// The script's source, normalized by ``essence(of:)``.
     private let essence: [UInt8]
     let argumentsMin: Int
     let operation: @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
@@ -11,7 +11,7 @@ struct KnownScript: Sendable {
         _ text: String, _ argumentsMin: Int, _ operation: @escaping @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
     ) { (essence, self.argumentsMin, self.operation) = (Self.essence(of: Array(text.utf8)), argumentsMin, operation) }
 
-    /// Longer texts are not known, and need not be looked at.
+    /// No known script is longer than this, so longer scripts need not be normalized.
     private static let textBytesMax = 4096
 
     static func find(_ text: [UInt8]) -> KnownScript? {
@@ -20,8 +20,8 @@ struct KnownScript: Sendable {
         return all.first { $0.essence == essence }
     }
 
-    /// Without what libraries write one way or the other: case, white space, kind of quotes, comments, and whether `return 0` stands in an `else`
-    /// or behind the `end`.
+    /// Normalizes the details in which libraries differ: case, whitespace, quote style, comments, and whether `return 0` is in an `else`
+    /// branch or follows the `end`.
     static func essence(of text: [UInt8]) -> [UInt8] {
         var essence: [UInt8] = [], rest = text[...]
         while let byte = rest.popFirst() {
@@ -41,7 +41,7 @@ struct KnownScript: Sendable {
     }
 
     private static let all: [KnownScript] = [
-        // Locks of Laravel, Symfony, aiocache and many others.
+        // The lock scripts of Laravel, Symfony, aiocache and many other libraries.
         KnownScript("if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end", 1, removeIfEqual),
         KnownScript(
             "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) else return 0 end", 2,
@@ -49,16 +49,16 @@ struct KnownScript: Sendable {
         KnownScript(
             "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('expire', KEYS[1], ARGV[2]) else return 0 end", 2,
             expireIfEqual(.seconds)),
-        // Laravel, `add`.
+        // Laravel's `add`.
         KnownScript("return redis.call('exists', KEYS[1]) < 1 and redis.call('setex', KEYS[1], ARGV[2], ARGV[1])", 2, addForSeconds),
-        // django-redis, `incr`: for keys that are there, and for all.
+        // The two variants of `incr` in django-redis. The first only increments existing keys.
         KnownScript(
             """
             local exists = redis.call('EXISTS', KEYS[1])
             if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end
             """, 1, addIfPresent),
         KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", 1, add),
-        // redis-py, locks: release, extend and reacquire, the last two also as older versions have them.
+        // The lock scripts of redis-py: release, extend and reacquire. The last two also have a variant from older versions.
         KnownScript(lock("redis.call('del', KEYS[1])"), 1, removeIfEqual),
         KnownScript(lock(extending("if tonumber(newttl) <= 0 then return 1 end")), 3, extend),
         KnownScript(lock(extending("")), 3, extend),
@@ -88,9 +88,9 @@ struct KnownScript: Sendable {
         """
     }
 
-    // MARK: What they do
+    // MARK: Implementations
 
-    /// Does something if the value is the first argument; otherwise the reply is 0.
+    /// Returns an operation that runs `body` if the key's value equals `value`, and replies with 0 otherwise.
     private static func ifEqual(_ value: ByteBuffer, _ body: @escaping @Sendable (inout KeyState) -> Reply) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in try state.string() == value ? body(&state) : .integer(0) }
     }
@@ -122,7 +122,7 @@ struct KnownScript: Sendable {
         }
     }
 
-    /// Adds to what is left of a lock's life; with another third argument than 0, replaces it.
+    /// Adds to a lock's remaining TTL, or replaces the TTL if the third argument is not 0.
     private static func extend(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let more = try life(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
         return ifEqual(arguments[0]) { state in
@@ -154,7 +154,7 @@ struct KnownScript: Sendable {
         return .change { state throws(CommandError) -> Reply in state.exists ? add.run(&state) : .null }
     }
 
-    /// A hash of three fields that lives for some seconds; -1: its life stays.
+    /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let seconds = try number(arguments[2]), life = try life(arguments[2], .seconds)
         let fields = zip(["absexp", "sldexp", "data"], [arguments[0], arguments[1], arguments[3]]).map { (ByteBuffer(string: $0), $1) }

@@ -4,15 +4,15 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// Lua, which runs one script at a time in each of its states. Idle ones are kept, with the scripts that they have compiled.
+/// A pool of Lua interpreters, each of which runs one script at a time. Idle interpreters are reused along with their compiled scripts.
 final class LuaStates: Sendable {
     static let timeMax = Duration.milliseconds(500)
     static let bytesMax = 32 << 20
-    /// A state that has grown above this is given up after its run.
+    /// An interpreter that uses more memory than this after a run is discarded instead of being returned to the pool.
     private static let bytesKept = 1 << 20
     private static let idleMax = 16
 
-    /// Used by whoever has taken it out of ``idle``, and by nobody else.
+    /// One interpreter. `@unchecked Sendable` is safe because only the caller that created it or removed it from ``idle`` uses it.
     private final class State: @unchecked Sendable {
         let engine: OpaquePointer
 
@@ -33,22 +33,22 @@ final class LuaStates: Sendable {
 
     enum End {
         case returned(Reply)
-        /// It threw.
+        /// The script failed to compile or raised an error.
         case failed(String)
-        /// A command wanted that it ends.
+        /// The command callback returned nil to stop the script.
         case stopped
         case late
         case outOfMemory
     }
 
-    /// Why a script cannot be compiled; nil: it can, or compiling it exceeds a limit, which `EVALSHA` then reports.
+    /// Returns the script's compilation error. Returns nil if it compiles, or if compiling exceeds a limit, which `EVALSHA` reports later.
     func problem(in script: Script) -> String? {
         let end = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
         if case .failed(let text) = end { return text }
         return nil
     }
 
-    /// - Parameter commands: does what `redis.call` asks for; nil ends the script.
+    /// Runs a script. `commands` executes each `redis.call`, and stops the script by returning nil.
     func run(
         _ script: Script, keys: [[UInt8]], arguments: [ByteBuffer], within time: Duration, onlyCompiles: Bool = false,
         _ commands: (Arguments) -> Reply?
@@ -61,7 +61,7 @@ final class LuaStates: Sendable {
         }
         var reply = peercache_reply()
         defer { peercache_reply_free(&reply) }
-        // One piece of memory with all texts, which the C side gets as pointers into it.
+        // Copy the script, keys and arguments into one buffer, and pass pointers into that buffer to the C code.
         var bytes = script.text, ends = [bytes.count]
         for key in keys {
             bytes += key
@@ -129,14 +129,14 @@ final class LuaStates: Sendable {
 }
 
 extension Reply {
-    /// What the C side has written: whole, and in the older form of the protocol.
+    /// Decodes a script's result, which the C code has written as one complete RESP2 reply.
     fileprivate init(scriptResult bytes: UnsafeRawBufferPointer) {
         var rest = ByteBuffer(bytes: bytes)
         self = Self.read(&rest)
     }
 
     private static func read(_ bytes: inout ByteBuffer) -> Reply {
-        // The type is read as a byte, because in a string it would form one character with a combining mark that follows it.
+        // Read the type as a byte, because in a string it would merge with a following combining mark into one character.
         guard let type = bytes.readInteger(as: UInt8.self) else { return .null }
         let view = bytes.readableBytesView
         guard let end = view.firstIndex(of: 0x0D), let text = bytes.readString(length: end - view.startIndex) else { return .null }

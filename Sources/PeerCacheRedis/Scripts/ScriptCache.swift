@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// A script as a client sent it.
+/// A Lua script that a client has sent with `EVAL` or `SCRIPT LOAD`.
 struct Script: Sendable {
     let text: [UInt8]
-    /// SHA-1 of the text, in hexadecimal.
+    /// The SHA-1 digest of the source, in hexadecimal.
     let digest: String
-    /// What it does, if that is known without running it.
+    /// The script's native implementation, if there is one.
     let known: KnownScript?
 
     init(_ text: [UInt8], digest: String? = nil) {
@@ -18,14 +18,14 @@ struct Script: Sendable {
     }
 }
 
-/// Scripts that clients have sent, for those that name them by their digest. Clients send a script again that is here no more.
+/// A bounded cache of scripts by digest, for `EVALSHA`. Eviction is safe because clients resend a script that the server no longer has.
 final class ScriptCache: Sendable {
     private static let countMax = 512
     private static let bytesMax = 4 << 20
 
     private struct State {
         var scripts: [String: Script] = [:]
-        /// The oldest one first.
+        /// The digests in insertion order, oldest first.
         var order: [String] = []
         var bytes = 0
     }

@@ -44,7 +44,7 @@ extension Command {
 
     private static func load(_ text: [UInt8], _ server: RedisServer) throws(CommandError) -> Work {
         #if Lua
-        // The script is cached before it is compiled, because the client may have sent `EVALSHA` right behind this command.
+        // Cache the script before compiling it, because the client may have pipelined `EVALSHA` right after this command.
         let script = server.scripts.load(text)
         return .task(.nothing) {
             await ScriptExecutor.run {
@@ -70,7 +70,7 @@ extension Command {
             }
             server.scripts.removeAll()
             return .reply(.ok)
-        // None runs for long.
+        // Scripts have a short time limit, so there is never a need to kill one.
         case ("KILL", 2): throw CommandError("NOTBUSY No scripts in execution right now.")
         case ("DEBUG", _): throw CommandError("NOTSUPPORTED PeerCache has no debugger for scripts")
         default: return .reply(try help(arguments, "LOAD script", "EXISTS digest [digest …]", "FLUSH [ASYNC|SYNC]", "KILL"))

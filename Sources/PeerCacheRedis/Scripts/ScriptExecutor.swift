@@ -2,11 +2,11 @@ internal import NIOCore
 internal import NIOPosix
 
 /// The threads on which scripts are compiled and run. A script can compute for half a second, which would stall every client of an event
-/// loop, or a large share of the application's tasks. All ports of the process share the threads, which start with the first script.
+/// loop or many of the application's tasks. All ports in the process share these threads, which start with the first script.
 final class ScriptExecutor: TaskExecutor {
     private static let shared = ScriptExecutor()
 
-    /// Each thread can hold the memory of one script, so there are few.
+    /// The pool is small because each thread can use as much memory as one script is allowed.
     private let threads = NIOThreadPool(numberOfThreads: min(4, max(2, System.coreCount)))
 
     private init() { threads.start() }

@@ -3,8 +3,8 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// A script with the keys and arguments of one `EVAL`. It runs as an ``AtomicCommand``, so it can run more than once. No client can notice
-/// that, because a script has no effect outside its keys.
+/// One invocation of a Lua script with its keys and arguments. It runs as an ``AtomicCommand``, so it may run more than once. Clients
+/// cannot observe that, because a script has no side effects outside its keys.
 struct ScriptRun: Sendable {
     let script: Script
     let keys: [[UInt8]]
@@ -45,7 +45,7 @@ struct ScriptRun: Sendable {
             }
         }
         if let interruption { throw interruption }
-        // As in Redis, a script that throws keeps its earlier writes. One that exceeds a limit could end anywhere, so it keeps none.
+        // As in Redis, a script that throws keeps its writes. A script that exceeds a limit can stop anywhere, so it is rolled back.
         let (reply, isKept): (Reply, Bool) =
             switch end {
             case .returned(let reply): (reply, true)
@@ -58,7 +58,7 @@ struct ScriptRun: Sendable {
     }
 
     /// Interprets the arguments of `redis.call`.
-    /// - Parameter frozenTime: the reply to `TIME`, which stands still during a script, as in Redis.
+    /// - Parameter frozenTime: The cached reply to `TIME`. As in Redis, time does not advance during a script.
     private func call(_ arguments: Arguments, _ frozenTime: inout Reply?) -> Work {
         do throws(CommandError) {
             guard let index = arguments.withBytes(0, { CommandTable.all.index($0) }) else { throw Refusals.error(for: arguments) }
