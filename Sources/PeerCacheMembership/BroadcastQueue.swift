@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 
-/// News to spread: the newest claim about each member. Those with the fewest sends go first, then by importance.
+/// The updates that `GossipMachine` still has to gossip, at most one per member. The least-sent go first, then the most important.
 struct BroadcastQueue: Sendable {
     struct Item: Sendable {
         var claim: MemberClaim
         var sends = 0
     }
-    /// The order in which items go.
+    /// The sort key that determines the send order.
     private struct Rank: Comparable, Sendable {
         var sends: Int
         var gravity: Int
@@ -22,7 +22,7 @@ struct BroadcastQueue: Sendable {
 
     var isEmpty: Bool { items.isEmpty }
 
-    /// Replaces what was queued about the member. A record that has not gone out as often as it should stays with it.
+    /// Replaces the member's queued update. If the replaced update carried a record, so does the new one, because some peers may lack it.
     mutating func add(_ claim: MemberClaim, record: MemberRecord) {
         var item = Item(claim: claim)
         if let old = items[claim.id] {
@@ -39,8 +39,8 @@ struct BroadcastQueue: Sendable {
         items[id] = nil
     }
 
-    /// Takes the next claims that fit into `bytes` and counts them as sent to `receivers`; whoever was sent `sendsMax` times goes.
-    /// What does not fit is skipped, not dropped, and the first always fits. At most `countMax`. O(claims · count).
+    /// Returns up to `countMax` updates that fit into `bytes`, adds `receivers` to their send counts, and removes those that reach
+    /// `sendsMax`. Updates that do not fit stay queued, and the first is returned regardless of its size. O(claims · count).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberClaim] {
         guard !items.isEmpty else { return [] }
         var chosen: [Rank] = [], claims: [MemberClaim] = [], left = bytes, skipped = 0

@@ -1,132 +1,132 @@
-/// This peer's own record breaks a rule.
+/// The error thrown when a `GossipMachine` is created with an invalid record for the local peer.
 package struct OwnRecordError: Error, Hashable, Sendable, CustomStringConvertible {
     package var problem: RecordProblem
 
     package var description: String { "the record of this peer breaks the rule '\(problem)'" }
 }
 
-/// Times, switches and limits of membership. The defaults are profile P.
+/// The timers, options and limits of a `GossipMachine`. The defaults are those of the standard profile.
 package struct GossipConfiguration: Hashable, Sendable {
-    /// Follows the table of others without being in it: neither probes nor votes, and tells nothing.
+    /// Whether this peer follows the member table without being a member. An observer does not probe, vote or send updates.
     package var isObserver = false
-    /// Connections that an observer keeps to ask for the table; 1...64.
+    /// The number of connections that an observer keeps for requesting the table, 1...64.
     package var observedPeers = 2
 
     // MARK: Probes
 
-    /// One member is probed per period, 10 ms...1 min.
+    /// The probe period, 10 ms...1 min. One member is probed per period.
     package var period: Duration = .seconds(1)
-    /// Direct pings at these times of the period, in order, the first at 0. At most 16.
+    /// The offsets into the period at which direct pings are sent, ascending and starting at 0. At most 16.
     package var pingsAt: [Duration] = [.zero, .milliseconds(100), .milliseconds(200)]
-    /// When others are asked to probe, and fresh dials begin.
+    /// The offset into the period at which indirect probes and new connection attempts start.
     package var relaysAt: Duration = .milliseconds(300)
-    /// 0...16.
+    /// The number of members that are asked for an indirect probe, 0...16.
     package var relays = 3
-    /// A relay that heard nothing for so long says so.
+    /// How long a relay waits for the target before it sends a `nack`.
     package var nackAfter: Duration = .milliseconds(500)
-    /// Fresh dials from `relaysAt` on, so far apart and at most so many, 0...16.
+    /// The interval and the maximum number (0...16) of new connection attempts that a probe makes from `relaysAt` on.
     package var freshDialEvery: Duration = .milliseconds(100)
     package var freshDialsMax = 7
 
     // MARK: Suspicion
 
-    /// Shortest suspicion: this × max(1, log10 N) × period; 1...100.
+    /// The minimum suspicion timeout is this factor (1...100) × max(1, log10 N) × `period`.
     package var suspicionFactor = 3
-    /// Longest: this × the shortest; 1...100.
+    /// The maximum suspicion timeout is this factor (1...100) × the minimum.
     package var suspicionMaxFactor = 6
-    /// Confirmations after which it is shortest, 0...16.
+    /// The number of confirmations that reduce the suspicion timeout to its minimum, 0...16.
     package var confirmations = 2
-    /// Whoever suspects challenges the suspect so often and at most so many times.
+    /// The interval and the maximum number of challenges that a peer sends to a member that it suspects.
     package var pushEvery: Duration = .milliseconds(400)
     package var pushesMax = 8
-    /// Challenges before a verdict.
+    /// The number of final challenges before a member is declared dead, their interval, and the total time to wait for a response.
     package var verifyChallenges = 4
     package var verifyEvery: Duration = .milliseconds(100)
     package var verifyWait: Duration = .milliseconds(400)
-    /// A connection that brought a frame within this time outweighs the verdict of others, until the member was challenged.
+    /// If a member sent a frame within this time, it is challenged before a report of its death is applied.
     package var freshFor: Duration = .seconds(1)
-    /// `now` so far past a deadline: this process stood still.
+    /// If an input arrives more than this long after a deadline, the process is assumed to have been paused.
     package var latenessMin: Duration = .milliseconds(200)
 
     // MARK: Dissemination
 
     package var gossipEvery: Duration = .milliseconds(200)
-    /// Members per round, 1...64.
+    /// The number of members that each gossip round is sent to, 1...64.
     package var gossipMembers = 3
-    /// Sends per item: this × ⌈log10(N + 1)⌉; 1...100.
+    /// Each update is sent this factor (1...100) × ⌈log10(N + 1)⌉ times.
     package var sendsFactor = 4
-    /// Bytes of claims on pings, acks and nacks, and of a round to each member. 256...32 Ki.
+    /// The byte limits for the updates in a probe message, and in a gossip round to one member. Each is 256 bytes...32 KiB.
     package var claimBytesMax = 1_200
     package var roundBytesMax = 8_192
 
-    // MARK: Tables
+    // MARK: Member table
 
-    /// A random member is compared with, ± 10 %.
+    /// The interval between full syncs with a random member, with 10 % jitter.
     package var syncEvery: Duration = .seconds(30)
-    /// Also after so long without contact.
+    /// A full sync also starts when a message arrives after this long without contact with any member.
     package var contactGap: Duration = .seconds(5)
-    /// Members in the table, the departed included, 2...65,536. Also the most that one message may name.
+    /// The maximum size of the table, including departed members, 2...65,536. It also limits the members listed in one message.
     package var membersMax = 4_096
-    /// Departed members kept: the larger of this and four times the present ones, oldest dropped first.
+    /// The number of departed members to keep, or four times the number of present members if that is larger. The oldest are purged first.
     package var departedMax = 1_024
-    /// Whole hours for which the departed are kept, 1...1,000.
+    /// The number of whole hours for which departed members are kept, 1...1,000.
     package var departedHours: UInt64 = 24
 
-    // MARK: Crash evidence
+    // MARK: Crash detection
 
-    /// Members that are obliged to keep a connection to a given one and vote on its crash, 1...64.
+    /// The number of members that must stay connected to each member and can vote on its crash, 1...64.
     package var watchers = 12
-    /// Wait after a break before the first re-dial: random, from 0 to this.
+    /// The upper bound of the random delay before the first attempt to reconnect.
     package var redialJitter: Duration = .milliseconds(20)
     package var caseDialEvery: Duration = .milliseconds(100)
     package var caseDialLimit: Duration = .milliseconds(250)
-    /// Rejections in a row that make a vote, 2...100 …
+    /// The number of consecutive rejected connection attempts that a watcher needs before it votes, 2...100.
     package var rejectionsMin = 3
-    /// … if the first and the last lie so far apart, and with two members in all so far.
+    /// The minimum time between the first and the last of those rejections. A cluster of two uses `rejectionSpanOfTwo`.
     package var rejectionSpan: Duration = .milliseconds(500)
     package var rejectionSpanOfTwo: Duration = .seconds(1)
     package var voteValidFor: Duration = .seconds(2)
-    /// After an objection there is no case about the member for so long.
+    /// How long an objection prevents another crash vote on the same member.
     package var objectionRest: Duration = .seconds(30)
-    /// Open cases, 1...4,096.
+    /// The maximum number of concurrent crash votes, 1...4,096.
     package var casesMax = 64
 
     // MARK: Connections
 
-    /// Up to so many members every pair keeps a connection; above, members and their watchers do.
+    /// The largest cluster in which every pair stays connected. In larger clusters, only members and their watchers do.
     package var fullMeshMax = 128
-    /// Other connections are closed after so long without a message.
+    /// The idle timeout for all other connections.
     package var idleAfter: Duration = .seconds(300)
-    /// Time for one dial, handshake included, 1 ms...1 min.
+    /// The timeout for one dial, including the handshake, 1 ms...1 min.
     package var dialLimit: Duration = .seconds(2)
-    /// Dials in flight, 1...4,096.
+    /// The maximum number of dials in flight, 1...4,096.
     package var dialsMax = 64
-    /// Of those, dials to addresses that discovery named and that nobody is known at, 1...`dialsMax`.
+    /// The maximum number of dials in flight to discovered addresses that belong to no known member, 1...`dialsMax`.
     package var candidateDialsMax = 3
-    /// First wait before an address that did not answer is dialled again, at least 1 ms; doubles up to `backoffMax`.
+    /// The initial delay before a failed dial is retried, at least 1 ms. It doubles up to `backoffMax`.
     package var backoffMin: Duration = .milliseconds(20)
     package var backoffMax: Duration = .seconds(5)
 
     // MARK: Discovery and retries
 
-    /// Addresses kept from discovery, 1...65,536.
+    /// The maximum number of discovered addresses to keep, 1...65,536.
     package var candidatesMax = 4_096
-    /// Period of discovery: before the first contact, while some answers are no members, otherwise. ± 10 %.
+    /// The discovery intervals, with 10 % jitter: before the first contact, while some addresses are not members, and at all other times.
     package var resolveEveryAlone: Duration = .seconds(5)
     package var resolveEveryPartial: Duration = .seconds(15)
     package var resolveEvery: Duration = .seconds(60)
-    /// Discovery names this peer, too, once it knows those that have just started.
+    /// Whether discovery is expected to list this peer's own address once it has caught up with newly started peers.
     package var isListed = false
-    /// A peer that knows no other takes the addresses of discovery for deserted after so long, even if some have not been tried.
+    /// How long a peer searches for others before it assumes that there are none, even if some discovered addresses are still untried.
     package var searchMax: Duration = .seconds(10)
-    /// Until then an answer of discovery without this peer may be out of date. CoreDNS answers from memory for 30 s, and a cache on the node for 5 s
-    /// more.
+    /// How long a discovery result that omits this peer is treated as possibly stale. CoreDNS caches responses for 30 s, and a node-local
+    /// cache adds another 5 s.
     package var unlistedMax: Duration = .seconds(40)
-    /// A foreign address is not dialled for so long.
+    /// How long a foreign address is skipped before it is dialled again.
     package var foreignRest: Duration = .seconds(60)
-    /// Least time between two warnings about the same thing.
+    /// The minimum interval between two warnings about the same problem.
     package var warningEvery: Duration = .seconds(600)
-    /// Period of dials to a random dead member in the 10 minutes after its verdict (± 10 %), and later.
+    /// The interval between dials to a random dead member, with 10 % jitter. `retryEverySlow` applies once it has been dead for 10 minutes.
     package var retryEvery: Duration = .seconds(5)
     package var retryEverySlow: Duration = .seconds(30)
     package var retryFastFor: Duration = .seconds(600)
@@ -134,11 +134,11 @@ package struct GossipConfiguration: Hashable, Sendable {
     package init() {}
 }
 
-/// A set of times and limits: Membership.md, "Timers".
+/// A preset for the timers of `GossipConfiguration`. See Membership.md, "Timers".
 package enum GossipProfile: String, Hashable, Sendable {
-    /// The default.
+    /// The standard profile, which is the default.
     case p
-    /// Fast: half the period, more traffic.
+    /// The fast profile, which halves the probe period at the cost of more traffic.
     case f
 }
 

@@ -1,17 +1,17 @@
 internal import PeerCacheCore
 
-/// What dials of an address show: that another peer is there now, that ours cannot be reached, that a dead member is back.
+/// Detects address reuse, checks that advertised addresses are reachable, and retries dead members.
 extension GossipMachine {
-    /// Warnings that are not repeated for a while.
+    /// The kinds of warnings that are rate-limited.
     enum Warning: Comparable, Sendable {
         case duplicate, duplicateSuspected, unreachable
         case conflict(PeerID)
     }
 
     private static let warningsMax = 1_024
-    /// Above this age of a verdict only addresses that discovery still lists are tried.
+    /// A member that has been dead for longer than this is retried only if discovery still lists its address.
     private static let unlistedRetryFor = Duration.seconds(3_600)
-    /// Up to this age of a verdict its subject is tried every second.
+    /// A member counts as recently dead for this long, during which retries happen every second.
     private static let youngFor = Duration.seconds(10)
     private static let dialBacks = 2
 
@@ -28,9 +28,9 @@ extension GossipMachine {
         return true
     }
 
-    // MARK: Address re-use
+    // MARK: Address reuse
 
-    /// An address answered as `peer`: other members that were there are gone, unless they answer a challenge.
+    /// Challenges the other members at `address` because `peer` responded there. They are declared dead unless they respond.
     mutating func meet(_ peer: PeerID, at address: PeerAddress) {
         if configuration.isObserver { return }
         for member in members.values where member.record.address == address && member.status.isPresent {
@@ -40,14 +40,14 @@ extension GossipMachine {
         }
     }
 
-    /// A record with a known address proves nothing; a dial to that address will.
+    /// Dials the other members that advertise the same address as `peer`, because a record alone does not prove that they are gone.
     mutating func claimAddress(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
             if member.record.id != peer, member.record.id != me.id { dialFresh(member.record.id) }
         }
     }
 
-    /// The old member at an address answers as well. It is not challenged again until the next warning is due.
+    /// Reports that two members respond at one address. The older member is not challenged again until the next warning is due.
     mutating func noteConflict(of old: MemberRecord, with successor: PeerID?) {
         let other =
             successor
@@ -55,9 +55,9 @@ extension GossipMachine {
         if let other, mayWarn(.conflict(old.id)) { emit(.addressConflict(old.id, other)) }
     }
 
-    // MARK: Our own address
+    // MARK: Advertised address
 
-    /// The first contact of a newcomer sees whether others will reach it.
+    /// Connects back to a new member's advertised address to check that other peers can reach it.
     mutating func dialBack(_ record: MemberRecord) {
         guard dials.count < configuration.dialsMax, canDial(record.address) else { return }
         links.change(record.id) { $0.dialBacks += 1 }
@@ -76,14 +76,14 @@ extension GossipMachine {
         if address == me.address, mayWarn(.unreachable) { emit(.addressUnreachable(address)) }
     }
 
-    // MARK: The dead
+    // MARK: Dead members
 
-    /// Dials one dead member at random: nobody else heals a partition that outlived the verdicts. While a verdict is young every second, as
-    /// most cuts are short; then every `retryEvery`; those of more than 10 minutes ago every `retryEverySlow`. O(members).
+    /// Dials a random dead member, which is the only way to heal a partition whose sides have declared each other dead. Most partitions are
+    /// short, so this runs every second after a death, then every `retryEvery`, and after 10 minutes every `retryEverySlow`. O(members).
     mutating func retryDeadMember() {
         let withOld = slowRetryAt <= now
         if withOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
-        var taken: Set<PeerAddress> = []  // asked for membership, never iterated
+        var taken: Set<PeerAddress> = []  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
         var dead: [Member] = [], young: [Member] = []
         for member in members.values where member.status == .dead && !taken.contains(member.record.address) {
@@ -96,14 +96,14 @@ extension GossipMachine {
             if age < Self.youngFor { young.append(member) }
         }
         retryAt = now + random.around(young.isEmpty ? configuration.retryEvery : retryEveryYoung)
-        // Every other dial is for any of them, so that the older ones have their turn while members die all the time.
+        // Every second retry chooses among all dead members, so that a steady stream of deaths does not starve the older ones.
         retries &+= 1
         if young.isEmpty || retries.isMultiple(of: 2) { young = dead }
         guard dials.count < configuration.dialsMax, let member = young.randomElement(using: &random) else { return }
         startDial(to: member.record.address, .deadMember, expecting: member.record.id, limit: configuration.dialLimit)
     }
 
-    /// A verdict was given.
+    /// Brings the next retry forward because a member has just been declared dead.
     mutating func retrySoon() {
         let soon = now + random.around(retryEveryYoung)
         retryAt = retryAt.map { min($0, soon) }

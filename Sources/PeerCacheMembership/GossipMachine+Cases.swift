@@ -1,40 +1,40 @@
 internal import PeerCacheCore
 
-/// The kernel of a killed process ends its connections and refuses new ones. That is believed when a majority of the member's watchers see it and
-/// nobody has heard from the member: Membership.md, "Crashes".
+/// Crash votes. The kernel closes a killed process's connections and refuses new ones. A member is declared crashed when a majority of its
+/// watchers observe this and no peer gets a response from it. See Membership.md, "Crashes".
 extension GossipMachine {
-    /// One member that may have crashed.
+    /// The state of a crash vote on one member.
     struct Case: Sendable {
         var incarnation: UInt32
         var openedAt: Instant
         var generation: UInt64
-        /// Of the pings on connections that are still open, and of those to the three that we check ourselves with.
+        /// The sequence number of the pings to the member, and to the three other members that verify this peer's own connectivity.
         var sequence: UInt64
-        /// Whether we are obliged to dial it, and may vote.
+        /// Whether this peer is one of the member's watchers, which must dial it and may vote.
         var isWatched: Bool
         var firstRejection: Instant?
         var rejections = 0
-        /// Another peer was told of this case, or told us of it.
+        /// Whether this peer has sent or received an accusation in this crash vote.
         var isPublic = false
-        /// Other members that brought a frame since it was opened, in order; no more than are needed.
+        /// The first other members that sent a frame after the crash vote opened. Only as many as are needed for voting are kept.
         var heard: [PeerID] = []
-        /// By voter, with the time.
+        /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
     }
 
     private static let selfCheckMembers = 3
-    /// After so long a case has led to nothing, and probes decide.
+    /// How long a crash vote stays open. If it has no result by then, the decision is left to the probes.
     private static let caseLimit = Duration.seconds(5)
     private static let voteAgainAfter = Duration.milliseconds(500)
 
     // MARK: Opening
 
-    /// A connection broke without a goodbye: opens a case, is no vote.
+    /// Opens a crash vote because a connection closed without a goodbye. The closure itself does not count as a vote.
     mutating func broke(_ member: Member) {
         if cases[member.record.id] == nil { openCase(about: member) }
     }
 
-    /// False: none is opened for a member that holds no slots or was cleared lately, nor beyond `casesMax`.
+    /// Returns `false` without opening a crash vote if the member is not placed, was cleared recently, or `casesMax` has been reached.
     @discardableResult private mutating func openCase(about member: Member) -> Bool {
         let peer = member.record.id
         guard !configuration.isObserver, member.status.isPlaced, rests[peer] == nil else { return false }
@@ -69,7 +69,7 @@ extension GossipMachine {
 
     // MARK: Evidence
 
-    /// A dial to the member was refused, or another cluster answered there.
+    /// Records that a dial to the member was refused, or that another cluster responded at its address.
     mutating func rejected(_ peer: PeerID) {
         guard let member = members[peer], member.status.isPlaced else { return }
         if cases[peer] == nil, !openCase(about: member) { return }
@@ -98,19 +98,19 @@ extension GossipMachine {
         }
     }
 
-    /// The answer to a challenge of a case, in time for its vote.
+    /// Cancels the crash vote on `peer` if `sequence` acknowledges one of the vote's pings.
     mutating func answerOfCase(_ peer: PeerID, _ sequence: UInt64) {
         if let current = cases[peer], current.sequence == sequence { answeredInCase(peer) }
     }
 
-    /// A handshake that began before the case is asked once more.
+    /// Cancels the crash vote if the connection was dialled after the vote opened. Any other new connection is verified with a ping.
     mutating func connectedInCase(_ peer: PeerID, on connection: ConnectionID, dialledAt: Instant?) {
         guard let current = cases[peer] else { return }
         if let dialledAt, dialledAt >= current.openedAt { return answeredInCase(peer) }
         send(.ping(sequence: current.sequence, placement: digest, claims: []), to: peer, on: connection)
     }
 
-    /// The member is alive: ends the case and tells the other watchers.
+    /// Cancels the crash vote because the member is alive, and sends an objection to the watchers if other peers know about the vote.
     private mutating func answeredInCase(_ peer: PeerID) {
         guard let current = cases[peer] else { return }
         closeCase(peer)
@@ -125,7 +125,7 @@ extension GossipMachine {
         if links[peer]?.open.isEmpty == true, keepsConnection(to: peer) { dialSoon(peer) }
     }
 
-    /// A higher incarnation voids the case; the dead and those who leave have none.
+    /// Ends the crash vote if the member is no longer placed or has announced a higher incarnation.
     mutating func settleCase(of member: Member) {
         guard let current = cases[member.record.id] else { return }
         if !member.status.isPlaced {
@@ -142,7 +142,7 @@ extension GossipMachine {
         for watcher in watchers(of: peer) where watcher != me.id { post(message, to: watcher) }
     }
 
-    /// Votes when our own evidence suffices, and counts.
+    /// Casts this peer's vote if it has enough evidence, and then counts the votes.
     private mutating func vote(about peer: PeerID) {
         guard let current = cases[peer], current.isWatched, let first = current.firstRejection else { return }
         let span = memberCount <= 2 ? configuration.rejectionSpanOfTwo : configuration.rejectionSpan
@@ -158,7 +158,7 @@ extension GossipMachine {
         count(votesAbout: peer)
     }
 
-    /// A majority of the watchers that are not accused themselves, and two at least while more than two members are known.
+    /// Declares the crash if a majority of the unsuspected watchers have voted. With more than two members, this takes at least two votes.
     private mutating func count(votesAbout peer: PeerID) {
         guard let current = cases[peer], let member = members[peer] else { return }
         let able = watchers(of: peer).filter { id in id == me.id || members[id]?.status == .alive && cases[id] == nil }
@@ -169,11 +169,11 @@ extension GossipMachine {
         declareDead(member, .crashed)
     }
 
-    /// A step that somebody else took.
+    /// Handles an accusation, vote or objection from another peer.
     mutating func heard(_ accusation: Accusation, from peer: PeerID) {
         let subject = accusation.subject
         guard subject != me.id else {
-            // We live, and say so: the accuser takes it for an answer.
+            // This peer is the accused. Announce a higher incarnation, which cancels the crash vote.
             if accusation.step != .objection, accusation.incarnation >= me.incarnation { raiseIncarnation(above: accusation.incarnation) }
             return
         }
@@ -194,12 +194,12 @@ extension GossipMachine {
         }
     }
 
-    /// The time of the case is over.
+    /// Closes a crash vote that has timed out.
     mutating func reviewCase(_ peer: PeerID, _ generation: UInt64) {
         if let current = cases[peer], current.generation == generation { closeCase(peer) }
     }
 
-    /// We stood still: rejections before it do not count with those after it.
+    /// Discounts the rejections seen before a local pause, so that they do not add up with later ones.
     mutating func delayCases(by lateness: Duration) {
         cases.updateAll { _, current in
             current.rejections = min(current.rejections, 1)

@@ -30,7 +30,7 @@ extension GossipMachine {
         var changed = me
         change(&changed)
         guard changed != me else { return }
-        // The last incarnation is kept for nobody: a peer that changed its record four billion times needs a new id.
+        // The incarnation cannot go any higher. A peer that has changed its record four billion times needs a new ID.
         guard changed.incarnation < .max else { return effects.append(.trace(.recordRefused(me.id, .identity))) }
         if let problem = changed.problem { return effects.append(.trace(.recordRefused(me.id, problem))) }
         changed.hlc = max(now.hlc, me.hlc &+ 1)
@@ -54,7 +54,7 @@ extension GossipMachine {
         (probe, syncs) = (nil, [])
     }
 
-    /// A stopped machine answers nothing; a dial or an accept that was still on its way ends here.
+    /// Closes any connection that completes its handshake after the machine has stopped. All other inputs are ignored.
     mutating func refuseAfterStop(_ input: Input) {
         if case .connection(let id, .established) = input { effects.append(.close(id, .leaving)) }
     }

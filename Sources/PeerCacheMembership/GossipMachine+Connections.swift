@@ -1,14 +1,14 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// Wait before we re-dial a peer that closed on purpose: the connection it prefers is on its way, or it will not have us.
+    /// The delay before redialling a peer that closed deliberately, because it is either opening another connection or rejecting this peer.
     private static let pauseAfterGoodbye = Duration.seconds(1)
-    /// Connections that were closed here and may still bring a message.
+    /// The number of locally closed connections to remember, because messages may still arrive on them.
     private static let closedMax = 32
-    /// A connection that did not answer a question for so long is stuck.
+    /// A connection counts as stuck if nothing arrives on it for this long after a ping.
     private static let stuckAfter = Duration.milliseconds(300)
 
-    /// A handshake finished, ours or one that the shell accepted.
+    /// Handles a completed handshake on a dialled or accepted connection.
     mutating func established(_ id: ConnectionID, _ record: MemberRecord) {
         let dial = dials[id], peer = record.id
         if let dial {
@@ -24,7 +24,7 @@ extension GossipMachine {
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
-            // Its record was refused, and the trace says why. Who has its origin tag tells it to draw another id.
+            // The record was rejected. If its origin tag is taken, send the holder's record so that the peer generates a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
             if let holder = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
                 send(.claims(placement: digest, [MemberClaim(holder, withRecord: true)]), to: peer, on: id)
@@ -32,7 +32,7 @@ extension GossipMachine {
             return effects.append(.close(id, .protocolError))
         }
         if member.status == .left {
-            // A departed id is not taken back: it is told so, and draws another.
+            // An ID that has left cannot rejoin. Send the peer its `left` entry so that it generates a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
             send(.claims(placement: digest, [MemberClaim(member, withRecord: true)]), to: peer, on: id)
             return effects.append(.close(id, .replaced))
@@ -43,7 +43,7 @@ extension GossipMachine {
             contactAt = now
         }
         greet(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
-        // Another process uses this id, or did: each is sent the other's record.
+        // The records differ at the same incarnation, so another process uses or used this ID. Send the peer that process's record.
         if member.record.incarnation == record.incarnation, !member.record.saysTheSame(as: record) || member.record.hlc != record.hlc {
             send(.claims(placement: digest, [MemberClaim(member, withRecord: true)]), to: peer, on: id)
         }
@@ -54,7 +54,7 @@ extension GossipMachine {
         }
     }
 
-    /// True: it is the only one.
+    /// Registers an open connection, and returns `true` if it is the only one to the peer.
     private mutating func add(_ id: ConnectionID, of peer: PeerID) -> Bool {
         var link = links[peer] ?? newLink()
         let isFirst = link.open.isEmpty
@@ -67,13 +67,13 @@ extension GossipMachine {
         return isFirst
     }
 
-    /// Sends what waits for a connection. A handshake proves that the member lived when we dialled. One that it dialled proves nothing: it may have died
-    /// since it sent its part.
+    /// Sends the messages that were waiting for a connection. An outbound handshake proves that the member was alive at `dialledAt`. An
+    /// inbound one proves nothing, because the member may have died after sending its part.
     private mutating func greet(_ member: Member, on id: ConnectionID, isFirst: Bool, dialledAt: Instant?) {
         let peer = member.record.id
         noteContact(with: peer)
         if member.status == .dead {
-            // It learns of the verdict, and refutes.
+            // Tell the member that it was declared dead, so that it can refute.
             send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: id)
         } else if let suspicion = links[peer]?.suspicion {
             accuseFreshly(peer, on: id)
@@ -89,7 +89,6 @@ extension GossipMachine {
         if isFirst, !Self.isInbound(id) { sendDigest(to: peer) }
     }
 
-    /// An open connection ended.
     mutating func ended(_ id: ConnectionID, _ evidence: Evidence) {
         dropSyncs(on: id)
         guard let peer = connections[id], var link = links[peer] else { return endedByUs(id, evidence) }
@@ -101,7 +100,7 @@ extension GossipMachine {
             if link.open.isEmpty { links[peer] = nil }
             return
         }
-        // Its own word on its own connection; the announcement of `left` may have been lost.
+        // The member's own goodbye is authoritative, and its `left` update may have been lost.
         if case .closedByPeer(.leaving) = evidence { return declareLeft(member) }
         var wait = random.duration(upTo: configuration.redialJitter)
         switch evidence {
@@ -116,7 +115,7 @@ extension GossipMachine {
         if link.open.isEmpty, cases[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
     }
 
-    /// Whoever says that it leaves may not know yet that the connection is superfluous.
+    /// Accepts a `leaving` goodbye on a locally closed connection, because the sender may not have known that it was being closed.
     private mutating func endedByUs(_ id: ConnectionID, _ evidence: Evidence) {
         guard case .closedByPeer(.leaving) = evidence, let peer = closed.last(where: { $0.id == id })?.peer, let member = members[peer],
             member.status.isPresent
@@ -124,7 +123,7 @@ extension GossipMachine {
         declareLeft(member)
     }
 
-    /// The wait after one side broke the protocol, as it will probably do so again: twice as long each time.
+    /// Returns the reconnect delay after a protocol error. The delay doubles each time, because the error is likely to recur.
     private mutating func pauseAfterFault(of peer: PeerID) -> Duration {
         let now = now, longest = configuration.foreignRest
         return links.change(peer) { link in
@@ -135,8 +134,8 @@ extension GossipMachine {
         } ?? Self.pauseAfterGoodbye
     }
 
-    /// Makes it the next member to be probed. A lap has room for few members a second time: connections that end again and again must not keep others from
-    /// their turn. O(members).
+    /// Makes `peer` the next probe target. The number of extra probes per round is limited, so that connections that fail repeatedly cannot
+    /// starve the other members of probes. O(members).
     private mutating func probeOutOfTurn(_ peer: PeerID) {
         if probe?.target == peer || configuration.isObserver { return }
         if let index = lap[lapPosition...].firstIndex(of: peer) {
@@ -147,8 +146,8 @@ extension GossipMachine {
         lap.insert(peer, at: lapPosition)
     }
 
-    /// Keeps one connection per pair. Whoever dialled one closes it, so that both ends agree: a fresh one takes over from what is stuck; of
-    /// those that both dialled the lower id's survive, of several by one side its oldest.
+    /// Keeps one connection per pair. A new connection replaces stuck ones. Otherwise, the oldest connection dialled by the lower ID
+    /// survives, or simply the oldest if one side dialled them all. Only its dialer closes a duplicate, so that both ends agree.
     private mutating func closeSurplus(of peer: PeerID, newest: ConnectionID, replacesStuck: Bool) {
         guard let open = links[peer]?.open, open.count > 1 else { return }
         var kept: [Link.Open] = []
@@ -167,7 +166,7 @@ extension GossipMachine {
                 close(connection.id, of: peer, .duplicate)
             }
         }
-        // The other side closes its own; should it not, the bound does.
+        // The other side should close the duplicates that it dialled. Enforce the limit in case it does not.
         let left = links[peer]?.open ?? []
         for connection in left.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
     }
@@ -182,19 +181,18 @@ extension GossipMachine {
         effects.append(.close(id, goodbye))
     }
 
-    /// The connection to send on: one that is not stuck; of these the one that will survive, as far as we can tell; else the last that
-    /// brought something.
+    /// Returns the connection to send on. It prefers connections that are not stuck, and then the one that most recently received a frame.
     func preferred(_ link: Link) -> ConnectionID? {
         if link.open.count <= 1 { return link.open.first?.id }
         return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.heardAt < $1.heardAt }?.id
     }
 
-    /// Whether a connection to the member brought a frame just now: then the verdict of others is wrong, or will soon be evident here too.
+    /// Whether the member sent a frame very recently. If so, a report of its death is either wrong or will soon be confirmed locally.
     func isFresh(_ peer: PeerID) -> Bool { links[peer]?.isHeard(within: configuration.freshFor, of: now) ?? false }
 
     func newLink() -> Link { Link(heardAt: now, backoff: configuration.backoffMin) }
 
-    /// A member became present: the lower id dials at once, the higher one lets it go first, as its connection would be closed as surplus.
+    /// Connects to a member that became present. The higher ID waits for the lower one to dial, because its own connection would be closed.
     mutating func startLink(to peer: PeerID) {
         if links[peer] == nil { links[peer] = newLink() }
         guard links[peer]?.open.isEmpty == true, keepsConnection(to: peer) else { return }
@@ -202,7 +200,7 @@ extension GossipMachine {
         dial(peer, in: random.duration(upTo: configuration.redialJitter) + (me.id < peer ? .zero : configuration.caseDialEvery))
     }
 
-    /// It departed. What is open stays so: it may refute there.
+    /// Clears the state for a departed member. Open connections are kept so that the member can refute on them.
     mutating func dropLink(to peer: PeerID) {
         links.change(peer) { link in
             link.dialAt = nil
@@ -212,7 +210,7 @@ extension GossipMachine {
         if links[peer]?.open.isEmpty == true { links[peer] = nil }
     }
 
-    /// Once per period: connections that nobody needs. O(members).
+    /// Closes idle connections that are not required. Called periodically. O(members).
     mutating func closeIdle() {
         for (peer, link) in zip(links.keys, links.values) where !link.open.isEmpty {
             let isPresent = members[peer]?.status.isPresent == true

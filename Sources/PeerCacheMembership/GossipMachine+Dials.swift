@@ -1,16 +1,16 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// How much longer than its limit a dial may stay unreported.
+    /// How long after a dial's timeout the machine still waits for the transport to report the result.
     private static let reportGrace = Duration.seconds(5)
-    /// Fresh dials in flight to one member.
+    /// The limit on dials in flight to one member, beyond which probes and challenges start no new ones.
     private static let freshDialsInFlightMax = 7
-    /// A member is either reached or dead within a few tries.
+    /// The backoff limit for members. It is short because a member is either reached or declared dead within a few attempts.
     private static let memberBackoffMax = Duration.seconds(1)
 
     // MARK: Members
 
-    /// Wants a connection to the member by then. An earlier wish stays.
+    /// Schedules a dial to the member after `wait`, unless an earlier one is already scheduled.
     mutating func dial(_ peer: PeerID, in wait: Duration) {
         let rest = members[peer].flatMap { clockRest(of: $0.record.address) }
         let at = max(now + wait, rest ?? now)
@@ -22,7 +22,7 @@ extension GossipMachine {
         if isSet == true { timers.add(.dial(peer), at: at.nanoseconds) }
     }
 
-    /// At once, unless a dial is on its way or waits for its time.
+    /// Dials the member now, unless a dial is already in flight or scheduled.
     mutating func dialSoon(_ peer: PeerID) {
         if links.change(peer, { $0.dials == 0 && $0.dialAt == nil }) == true { dial(peer, in: .zero) }
     }
@@ -38,7 +38,7 @@ extension GossipMachine {
         startDial(to: address, .member(peer), expecting: peer, limit: configuration.dialLimit)
     }
 
-    /// Nil: the member needs no dial, or must not have one now.
+    /// Returns the member's address, or `nil` if it does not need to be dialled or may not be dialled now.
     private func addressToDial(_ peer: PeerID) -> PeerAddress? {
         guard stage == .joined || stage == .leaving, let link = links[peer], link.open.isEmpty, link.dials == 0,
             let member = members[peer], member.status.isPresent, canDial(member.record.address)
@@ -46,7 +46,7 @@ extension GossipMachine {
         return member.record.address
     }
 
-    /// A connection that takes over from those that are stuck, and whose handshake is an answer.
+    /// Opens an additional connection to the member. It replaces any stuck connections, and its handshake counts as a response.
     mutating func dialFresh(_ peer: PeerID) {
         guard configuration.freshDialsMax > 0, let member = members[peer], let link = links[peer], canDial(member.record.address),
             link.dials < Self.freshDialsInFlightMax, dials.count < configuration.dialsMax
@@ -54,8 +54,8 @@ extension GossipMachine {
         startDial(to: member.record.address, .fresh(peer), expecting: peer, limit: configuration.dialLimit)
     }
 
-    /// Not one at which we met ourselves just now, nor one whose clock is wrong. The address that we advertise is no such proof: it may be
-    /// wrong.
+    /// Returns `false` if a dial to the address recently reached this process, or a peer with a skewed clock. This peer's advertised
+    /// address is not excluded automatically, because it may be wrong.
     func canDial(_ address: PeerAddress) -> Bool { (ownAddresses[address].map { $0 <= now } ?? true) && clockRest(of: address) == nil }
 
     mutating func startDial(to address: PeerAddress, _ target: Dial.Target, expecting peer: PeerID?, limit: Duration) {
@@ -66,28 +66,28 @@ extension GossipMachine {
         effects.append(.dial(lastDial, address, expecting: peer, limit: limit))
     }
 
-    // MARK: Their ends
+    // MARK: Dial results
 
-    /// Whatever it came to: its place is free.
+    /// Removes a finished dial, whatever its result, and starts the next queued one.
     mutating func endDial(_ id: ConnectionID, _ dial: Dial) {
         dials[id] = nil
         if let member = dial.target.member { links.change(member) { $0.dials = max(0, $0.dials - 1) } }
         places.change(dial.address) { ($0.isDialling, $0.isTried) = (false, true) }
         while dials.count < configuration.dialsMax, !dialQueue.isEmpty {
             let next = dialQueue.removeFirst()
-            // Whoever was reached or left meanwhile would waste the place.
+            // Skip members that have connected or departed while they were queued.
             if addressToDial(next) != nil { return self.dial(next, in: .zero) }
         }
     }
 
-    /// The shell must have reported by now: the dial counts as timed out, so that a lost report does not hold its place for ever.
+    /// Treats a dial that the transport never reported as timed out, so that it does not count against `dialsMax` forever.
     mutating func dialIsOverdue(_ id: ConnectionID) {
         guard let dial = dials[id] else { return }
         endDial(id, dial)
         failed(dial, .timedOut)
     }
 
-    /// A dial ended with a handshake.
+    /// Records which peer responded at a discovered address, and resets the address's backoff.
     mutating func settlePlace(_ dial: Dial, answeredBy peer: PeerID) {
         places.change(dial.address) { place in
             place.answered = peer
@@ -97,7 +97,7 @@ extension GossipMachine {
         }
     }
 
-    /// Keeps the address of a dial from being tried again at once.
+    /// Delays the next dial to a discovered address and doubles its backoff.
     mutating func postpone(_ dial: Dial?, atLeast pause: Duration) {
         guard let dial, let place = places[dial.address] else { return }
         let jitter = random.duration(upTo: place.backoff / 4)
@@ -107,7 +107,7 @@ extension GossipMachine {
         }
     }
 
-    /// A dial ended without a handshake.
+    /// Handles a dial that ended without a successful handshake.
     mutating func failed(_ dial: Dial, _ evidence: Evidence) {
         postpone(dial, atLeast: .zero)
         var isRejection = false, rest: Duration?
@@ -118,7 +118,7 @@ extension GossipMachine {
             return dialPlaces()
         case .foreign(let reason):
             meetForeigner(at: dial.address, reason)
-            isRejection = reason == .cluster || reason == .secret  // the others speak of the process, not of its absence
+            isRejection = reason == .cluster || reason == .secret  // Other reasons do not suggest that the member is gone.
             rest = isRejection ? nil : self.rest(after: reason)
         default: break
         }
@@ -137,11 +137,11 @@ extension GossipMachine {
         }
     }
 
-    // MARK: Addresses that discovery named
+    // MARK: Discovered addresses
 
     private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
 
-    /// Starts dials to addresses at which nobody is known, in the order of (time, rank), and plans the next. O(places).
+    /// Dials discovered addresses that belong to no known member, ordered by due time and rank, and schedules the next attempt. O(places).
     mutating func dialPlaces() {
         guard stage == .joined, !places.isEmpty else { return }
         var room = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)

@@ -2,7 +2,7 @@ internal import PeerCacheCore
 
 extension GossipMachine {
     private static let seekTwinEvery = Duration.seconds(1)
-    /// At the start, until discovery knows the others.
+    /// The discovery interval at startup, until discovery lists the other peers.
     static let resolveEverySearching = Duration.seconds(1)
 
     mutating func resolve() {
@@ -15,19 +15,19 @@ extension GossipMachine {
         return places.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
     }
 
-    /// A failed or empty answer keeps the last one, as DNS may be down for a while. One that failed in part brings addresses, but others may be missing.
+    /// Handles a discovery result. An empty one keeps the old addresses, since DNS may be down. A partly failed one may be incomplete.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
         if !failed { hasDiscovered = true }
         if !hasDiscovered { answeredSince = nil } else if answeredSince == nil { answeredSince = now }
         takePlaces(at: addresses)
-        // Not by `solitude`: as long as addresses are being tried that says so first.
+        // Do not check `solitude` here, because it reports `.searching` instead of `.unlisted` while addresses are still being tried.
         let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchMax
         if retriesSoon {
             resolveAt = resolveAt.map { min($0, now + random.around(Self.resolveEverySearching)) }
         }
     }
 
-    /// The name servers know none of the names: perhaps no other peer has started yet.
+    /// Handles a lookup in which none of the names exist, which may mean that no other peer has started yet.
     mutating func namesAreUnknown() {
         let since = answeredSince ?? now
         discovered([], failed: true)
@@ -50,7 +50,7 @@ extension GossipMachine {
         places = answer
         refreshPlaces()
         dialPlaces()
-        // With unknown addresses in the answer the period is shorter.
+        // The discovery interval is shorter while the result contains unknown addresses.
         let sooner = now + random.around(resolvePeriod)
         if let due = resolveAt, sooner < due { resolveAt = sooner }
     }
@@ -60,10 +60,10 @@ extension GossipMachine {
         return Place(dialAt: max(now, foreign[address]?.restUntil ?? now), backoff: configuration.backoffMin, rank: rank)
     }
 
-    /// Marks the addresses at which a present member or this peer is. O(members + candidates).
+    /// Marks the discovered addresses that belong to a present member or to this peer. O(members + candidates).
     mutating func refreshPlaces() {
         guard !places.isEmpty else { return }
-        var taken = Set(ownAddresses.keys.filter { !canDial($0) })  // asked for membership, never iterated
+        var taken = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
         let members = members
         places.updateAll { address, place in
@@ -71,8 +71,8 @@ extension GossipMachine {
         }
     }
 
-    /// A dial reached this process itself. The address rests for a while only, as behind a proxy it may lead elsewhere the next time. Other members
-    /// with this address are challenged.
+    /// Handles a dial that reached this process, and challenges other members with that address. The address is skipped only temporarily,
+    /// because a proxy may route it elsewhere next time.
     mutating func meetMyself(at address: PeerAddress) {
         if !ownAddresses.contains(address), ownAddresses.count >= Self.ownAddressesMax, let first = ownAddresses.values.min() {
             ownAddresses.removeAll { _, until in until <= first }
@@ -82,8 +82,8 @@ extension GossipMachine {
         meet(me.id, at: address)
     }
 
-    /// Another process with our origin tag, mostly also our id: one of the two is a copy of the other, or was restored from a snapshot. The one that started
-    /// later draws a new id; if both started at once, the one that dialled.
+    /// Handles a handshake with another process that has this peer's origin tag, and usually its ID, because one is a clone or was restored
+    /// from a snapshot. The process that started later generates a new ID. If they started at the same time, the dialer does.
     mutating func meetTwin(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
         if isLater, stage == .idle || stage == .joined, mayWarn(.duplicate) { emit(.duplicateIdentity) }
@@ -92,7 +92,7 @@ extension GossipMachine {
 
     mutating func suspectTwin() { if mayWarn(.duplicateSuspected) { emit(.duplicateSuspected) } }
 
-    /// Dials a process that is said to have our origin tag: only its handshake proves that.
+    /// Dials a process that reportedly has this peer's origin tag, because only a handshake can prove a duplicate.
     mutating func seekTwin(_ record: MemberRecord?) {
         suspectTwin()
         guard stage == .joined, let record, maySeekTwin, dials.count < configuration.dialsMax, canDial(record.address) else { return }
@@ -102,7 +102,7 @@ extension GossipMachine {
 
     var maySeekTwin: Bool { twinSoughtAt.map { now - $0 >= Self.seekTwinEvery } ?? true }
 
-    /// Not of this cluster: rests, and warns at most once per `warningEvery`.
+    /// Temporarily skips an address that does not belong to this cluster, and warns about it at most once per `warningEvery`.
     mutating func meetForeigner(at address: PeerAddress, _ reason: ForeignReason) {
         let restUntil = now + rest(after: reason)
         if let place = places[address] { places[address]?.dialAt = max(place.dialAt, restUntil) }
@@ -112,19 +112,19 @@ extension GossipMachine {
         }
         if foreign.count >= configuration.candidatesMax {
             foreign.removeAll { _, place in now - place.warnedAt >= configuration.warningEvery }
-            // No room to remember the warning, so none is given.
+            // Skip the warning, because it cannot be rate-limited without being recorded.
             if foreign.count >= configuration.candidatesMax { return }
         }
         foreign[address] = ForeignPlace(restUntil: restUntil, warnedAt: now, reason: reason)
         emit(reason == .clock ? .clockSkew(address) : .foreignPeer(address, reason))
     }
 
-    /// A clock may be set right at any moment, which should help soon; the other reasons last.
+    /// Returns how long to skip a foreign address. Clock skew is retried sooner, because a clock can be corrected at any moment.
     func rest(after reason: ForeignReason) -> Duration {
         reason == .clock ? min(.seconds(5), configuration.foreignRest) : configuration.foreignRest
     }
 
-    /// It has ended the connection because our clocks are too far apart.
+    /// Handles a member closing its connection because of clock skew.
     mutating func refusedForClock(by member: Member) {
         let restUntil = now + rest(after: .clock)
         places.updateAll { _, place in
@@ -133,8 +133,8 @@ extension GossipMachine {
         meetForeigner(at: member.record.address, .clock)
     }
 
-    /// When a member may be dialled again whose clock is too far from ours: until then every handshake would fail. After other refusals dials go on,
-    /// as some of them are evidence of a crash.
+    /// Returns when an address with a skewed clock may be dialled again, because every handshake would fail until then. Other rejections do
+    /// not suspend dials, because some of them are evidence of a crash.
     func clockRest(of address: PeerAddress) -> Instant? {
         guard let place = foreign[address], place.reason == .clock, place.restUntil > now else { return nil }
         return place.restUntil

@@ -1,6 +1,6 @@
 internal import PeerCacheCore
 
-/// How news travels: on probes, in rounds while there is any, and at once when a status changed.
+/// Spreads updates by piggybacking them on probes, in periodic gossip rounds, and immediately when a status changes.
 extension GossipMachine {
     private static let claimsMax = 1_024
     private static let flushMembers = 4
@@ -9,27 +9,27 @@ extension GossipMachine {
     private static let flushTokenEvery = Duration.milliseconds(100)
     private static let secondFlushAfter = Duration.milliseconds(50)
 
-    /// Members in all that hold slots, this peer included: the N of the rules.
+    /// The number of placed members, including this peer. This is N in the protocol's formulas.
     var memberCount: Int { max(1, placedCount) }
 
     private var sendsMax: Int { configuration.sendsFactor * max(1, IntegerLogarithm.base10RoundedUp(memberCount + 1)) }
 
-    /// Queues what holds about a member. Its record goes along when others may lack it.
+    /// Queues an update with the member's current state. Pass `withRecord` if other peers may lack its record.
     mutating func spread(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
         guard let member = members[id], !configuration.isObserver else { return }
         queue.add(MemberClaim(member, accuser: accuser, withRecord: withRecord), record: member.record)
         if urgently { isUrgent = true }
     }
 
-    /// What is put on one probe message.
+    /// Returns the updates to piggyback on one probe message.
     mutating func takeClaims() -> [MemberClaim] {
         if queue.isEmpty { return [] }
         return queue.next(bytes: configuration.claimBytesMax, countMax: Self.claimsMax, receivers: 1, sendsMax: sendsMax)
     }
 
-    /// At the end of each turn: sends what is due and plans the rest.
+    /// Sends the updates that are due and schedules the rest. Called after each input.
     mutating func planSends() {
-        // Nobody is left to tell.
+        // There are no other members to send the updates to.
         if members.count - departedCount <= 1, !queue.isEmpty { queue = BroadcastQueue() }
         if queue.isEmpty {
             (gossipAt, flushAt, secondFlushAt, isUrgent) = (nil, nil, nil, false)
@@ -47,7 +47,7 @@ extension GossipMachine {
         sendClaims(to: randomMembers(configuration.gossipMembers, except: []), bytes: configuration.roundBytesMax)
     }
 
-    /// Flushes are at least 20 ms apart, and at most 10 in a second on average.
+    /// Returns the earliest time for the next flush. Flushes are at least 20 ms apart, and limited to 10 per second on average.
     private mutating func flushTime() -> Instant {
         let earned = (now - flushTokensAt).nanosecondsSaturating / Self.flushTokenEvery.nanosecondsSaturating
         if earned > 0 {
@@ -74,7 +74,7 @@ extension GossipMachine {
         for peer in receivers { post(.claims(placement: digest, claims), to: peer) }
     }
 
-    /// Sends something important to every connected peer, besides the counted sends.
+    /// Sends the member's state to every connected peer. These sends do not count towards the update's send limit.
     mutating func tellAll(_ id: PeerID) {
         guard let member = members[id] else { return }
         let claims = [MemberClaim(member, withRecord: true)]
@@ -85,8 +85,8 @@ extension GossipMachine {
 
     // MARK: Choosing members
 
-    /// Other members at random, without repetition. Drawn from the links, which are those of present members and few others: after many restarts most
-    /// of the table has departed.
+    /// Returns up to `count` distinct random members other than this peer. They are sampled from `links`, which contains mostly present
+    /// members, because after many restarts most table entries are departed members.
     mutating func randomMembers(
         _ count: Int, except excluded: [PeerID], where suits: (Member) -> Bool = { $0.status.isPresent }
     ) -> [PeerID] {
@@ -112,7 +112,7 @@ extension GossipMachine {
 
     // MARK: Sending
 
-    /// On the best open connection; without one a dial is started and the message goes when it is done.
+    /// Sends a message on the preferred connection. If none is open, queues the message and dials the peer.
     mutating func post(_ message: GossipMessage, to peer: PeerID) {
         if let link = links[peer], let connection = preferred(link) { return send(message, to: peer, on: connection) }
         guard members[peer]?.status.isPresent == true else { return }

@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
 extension Member {
-    /// Of two statuses at one incarnation the higher rank holds. `leaving` outranks `suspect`, so that a suspicion does not put a leaving peer back
-    /// into the placement.
+    /// The precedence of the status at equal incarnations. `leaving` outranks `suspect`, so that a suspicion does not put a leaving peer
+    /// back into the placement.
     private var rank: Int {
         switch status {
         case .alive: 0
@@ -13,9 +13,9 @@ extension Member {
         }
     }
 
-    /// The entry that follows from both: `left` is final, else the higher incarnation holds, and at equal incarnation the higher rank. The result is the
-    /// same in either order and when repeated, so that tables agree however news travelled. Only two processes with one id can issue different
-    /// records of one incarnation; then the first stays (``GossipMachine/hearOfMyself(_:)``).
+    /// Merges two entries for a member. `left` is final. Otherwise the higher incarnation wins, and then the higher rank. Merging is
+    /// commutative and idempotent, so tables converge regardless of message order. Only two processes with the same ID can issue different
+    /// records for one incarnation, in which case the first record is kept (``GossipMachine/hearOfMyself(_:)``).
     func joined(with other: Member) -> Member {
         let newer = other.record.incarnation > record.incarnation ? other : self
         if status == .left || other.status == .left {
@@ -23,7 +23,7 @@ extension Member {
             return Member(newer.record, status: .left, since: since)
         }
         if record.incarnation != other.record.incarnation { return newer }
-        // The same verdict by two observers: the later one, so that all forget it at the same hour.
+        // If two peers declared the same death, use the later timestamp, so that all peers purge the member at the same hour.
         let mine = (rank, since, cause?.rawValue ?? 0), theirs = (other.rank, other.since, other.cause?.rawValue ?? 0)
         let stronger = theirs > mine ? other : self
         return Member(record, status: stronger.status, cause: stronger.cause, since: stronger.since)
@@ -31,7 +31,7 @@ extension Member {
 }
 
 extension MemberRecord {
-    /// Whether only the incarnation differs: a refutation is no update.
+    /// Whether the records are equal apart from incarnation and timestamp. This distinguishes a refutation from an update.
     func saysTheSame(as other: MemberRecord) -> Bool {
         var same = other
         same.incarnation = incarnation
@@ -43,17 +43,17 @@ extension MemberRecord {
 extension GossipMachine {
     private static let fetchesPerMessage = 64
 
-    /// How an entry came to us: what is spread further, and what is doubted first.
+    /// The origin of an entry, which determines whether it is gossiped further and whether it is verified first.
     enum Source {
-        /// We saw it ourselves.
+        /// This peer observed it directly.
         case firstHand
-        /// As news, with the origin tag of who suspects.
+        /// It arrived as a gossip update. For a suspicion, `accuser` is the origin tag of the suspecting peer.
         case news(PeerID, accuser: UInt32)
-        /// From a peer's table.
+        /// It arrived in a full sync.
         case table(PeerID)
     }
 
-    /// Takes in news. What cannot be understood without a record that we lack is asked for. True: we are accused.
+    /// Merges gossip updates, and fetches any missing records that they refer to. Returns `true` if an update accuses this peer.
     mutating func take(_ claims: [MemberClaim], from teller: PeerID, on connection: ConnectionID) -> Bool {
         guard claims.count <= configuration.membersMax else {
             trace(.messageTooLarge(from: teller, members: claims.count))
@@ -62,7 +62,7 @@ extension GossipMachine {
         var lacking: [PeerID] = [], isAccused = false
         for claim in claims {
             if claim.id == me.id {
-                // Where that other process is, its record says.
+                // Fetch the record of the process that seems to share this peer's ID, to learn its address.
                 if claim.record == nil, claim.status != .left, isOfTwin(claim), maySeekTwin { lacking.append(me.id) }
                 if hearOfMyself(claim) { isAccused = true }
             } else if let record = claim.record {
@@ -85,7 +85,7 @@ extension GossipMachine {
         return known.status != .left && claim.incarnation > known.record.incarnation
     }
 
-    /// Takes in an entry, if it says more than ours.
+    /// Merges an entry into the table if it supersedes the local one.
     mutating func merge(_ heard: Member, _ source: Source) {
         let id = heard.record.id
         if let problem = heard.record.problem { return trace(.recordRefused(id, problem)) }
@@ -94,7 +94,7 @@ extension GossipMachine {
             return
         }
         let theirs = normalized(heard)
-        // Whoever forgot a verdict at the full hour must not learn it again from one whose clock is behind.
+        // Departed members are purged every hour. Do not add one back from a peer that has not purged it yet.
         if !theirs.status.isPresent, theirs.since < departedCutoff { return }
         let mine = members[id]
         let result = mine?.joined(with: theirs) ?? theirs
@@ -114,7 +114,7 @@ extension GossipMachine {
             }
         }
         if result.status.isPresent, mine?.status.isPresent != true, let holder = originTags[id.originTag], holder != id {
-            // Whoever came later draws another id.
+            // The origin tag is already taken. The peer that started later must generate a new ID.
             if holder == me.id { seekTwin(result.record) }
             return trace(.originTagTaken(id: id, holder: holder))
         }
@@ -122,12 +122,12 @@ extension GossipMachine {
         adopt(result, over: mine, source)
     }
 
-    /// A verdict that comes with a table was given while we were cut off from the others. It only becomes a suspicion, and the member is challenged.
+    /// Challenges or suspects a member that a full sync reports as dead, because the report may date from a partition.
     private mutating func distrust(_ verdict: Member, _ mine: Member, from teller: PeerID) {
         if isFresh(verdict.record.id) { doubt(verdict, from: teller) } else { suspect(mine, verdict: verdict) }
     }
 
-    /// A verdict that was verified.
+    /// Applies a death report after the member has failed to respond to its challenges.
     mutating func apply(_ verdict: Member, accuser: UInt32) {
         guard let mine = members[verdict.record.id] else { return }
         let result = mine.joined(with: verdict)
@@ -148,7 +148,7 @@ extension GossipMachine {
         spread(id, withRecord: isNew || mine?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
     }
 
-    /// What a joiner learns from the tables of others is no news to them.
+    /// Whether entries from a full sync are gossiped. They are not right after joining, because the other members already know them.
     private var spreadsTables: Bool { contactAt.map { now - $0 > configuration.contactGap } ?? false }
 
     mutating func heardSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
@@ -159,11 +159,11 @@ extension GossipMachine {
         }
     }
 
-    /// An entry as we would have made it: whatever a message says, a cause belongs to `dead` and a verdict does not lie in the future.
+    /// Sanitizes a received entry, so that only `dead` members have a cause and no departure time is in the future.
     private func normalized(_ heard: Member) -> Member {
         var member = heard
         if heard.status != .dead { member.cause = nil } else if heard.cause == nil { member.cause = .silent }
-        // Of a suspicion that is lifted nobody tells an observer.
+        // Observers ignore suspicions, because they would not be notified when one is lifted.
         if configuration.isObserver, heard.status == .suspect { member.status = .alive }
         member.since = heard.status.isPresent ? 0 : min(heard.since, now.hlc)
         return member

@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// Least time between two comparisons of tables that a difference starts with one member.
+    /// The minimum interval between full syncs that are triggered by differing placements.
     private static let compareEvery = Duration.seconds(1)
-    /// Least time in which one departed member is told of its verdict again.
+    /// The minimum interval between reminders to a member that it has been declared dead.
     private static let tellEvery = Duration.milliseconds(400)
 
     mutating func receive(_ message: GossipMessage, from peer: PeerID, on connection: ConnectionID) {
@@ -39,8 +39,8 @@ extension GossipMachine {
         }
     }
 
-    /// Notes a frame. False, and the frame is to be dropped, when the connection is not open or belongs to somebody else. What was closed here
-    /// just now counts: the other side may not know yet.
+    /// Records that a frame arrived. Returns `false` if the frame must be dropped because the connection is not open or belongs to another
+    /// peer. Connections that were just closed locally still count, because the other side may not know about that yet.
     private mutating func note(_ peer: PeerID, heardOn connection: ConnectionID) -> Bool {
         guard connections[connection] == peer || closed.contains(where: { $0.id == connection && $0.peer == peer }) else { return false }
         let now = now, backoff = configuration.backoffMin
@@ -59,13 +59,13 @@ extension GossipMachine {
         return true
     }
 
-    /// Compares tables after a while without any message, as news may have been missed.
+    /// Records contact with a member. After a long gap without any messages, starts a full sync because updates may have been missed.
     mutating func noteContact(with peer: PeerID) {
         if let last = heardAnybodyAt, now - last >= configuration.contactGap { sendDigest(to: peer) }
         heardAnybodyAt = now
     }
 
-    /// Tells a member that talks to us and is dead in our table about that verdict.
+    /// Tells a member that is still sending messages that the local table lists it as dead.
     private mutating func remind(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let link = links[peer] else { return }
         if let last = link.toldAt, now - last < Self.tellEvery { return }
@@ -74,7 +74,7 @@ extension GossipMachine {
         send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: connection)
     }
 
-    /// Compares tables when every digest heard for a second differed from ours: news on its way would have arrived.
+    /// Starts a full sync if all placement digests received for a second differed from ours. Updates in flight would have arrived by then.
     private mutating func comparePlacement(_ theirs: UInt64, with peer: PeerID) {
         if theirs == digest {
             differsSince = nil
@@ -87,7 +87,7 @@ extension GossipMachine {
         }
     }
 
-    // MARK: About this peer
+    // MARK: Updates about this peer
 
     private mutating func tellOfMyself(_ claims: inout [MemberClaim]) {
         claims.removeAll { $0.id == me.id }
@@ -95,7 +95,7 @@ extension GossipMachine {
         claims.insert(MemberClaim(member, withRecord: false), at: 0)
     }
 
-    /// Takes in news. Whoever accuses us gets our answer.
+    /// Merges gossip updates, and replies with this peer's own state if one of them accuses it.
     private mutating func hear(_ heard: [MemberClaim], from peer: PeerID, on connection: ConnectionID) {
         guard take(heard, from: peer, on: connection) else { return }
         var claims: [MemberClaim] = []
@@ -103,27 +103,27 @@ extension GossipMachine {
         send(.claims(placement: digest, claims), to: peer, on: connection)
     }
 
-    /// What others hold about us. True: it accuses us, and whoever says so should hear our answer.
+    /// Handles an update about this peer. Returns `true` if it is an accusation, in which case the sender should get a reply.
     @discardableResult mutating func hearOfMyself(_ heard: MemberClaim) -> Bool {
         let incarnation = heard.incarnation
-        // Nobody can take back `left`, whatever we announce: only a new id helps.
+        // `left` is final and cannot be refuted. The only remedy is a new ID.
         if heard.status == .left {
             suspectTwin()
             return false
         }
         if isOfTwin(heard) {
             seekTwin(heard.record)
-            // Of two records of one incarnation the first stays: the process that keeps the id makes its own known.
+            // Peers keep the first record that they see for an incarnation, so the process that keeps the ID announces a higher one.
             if heard.content > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
         guard heard.status == .dead || heard.status == .suspect else { return false }
-        // A suspect keeps its slots; the dead lost them, even if we refuted a suspicion before we heard of the verdict.
+        // A suspect keeps its slots but a dead member loses them, so a death matters even if the earlier suspicion was already refuted.
         let isNewVerdict = heard.status == .dead && incarnation > deadIncarnation
         if incarnation >= me.incarnation {
             raiseIncarnation(above: incarnation)
             changeHealth(by: 1)
         } else if isNewVerdict {
-            raiseIncarnation(above: me.incarnation)  // so that they know that we know
+            raiseIncarnation(above: me.incarnation)  // Confirms that this peer has seen the death report.
         }
         if isNewVerdict {
             deadIncarnation = incarnation
@@ -132,16 +132,16 @@ extension GossipMachine {
         return true
     }
 
-    /// Announces our record above an incarnation that somebody holds against us.
+    /// Announces this peer's record with an incarnation higher than both `heard` and the current one.
     mutating func raiseIncarnation(above heard: UInt32, withRecord: Bool = false) {
         let (next, overflow) = max(heard, me.incarnation).addingReportingOverflow(1)
-        // Nobody can outbid the last incarnation: only a new id helps.
+        // The maximum incarnation cannot be superseded. The only remedy is a new ID.
         if overflow { suspectTwin() }
         me.incarnation = overflow ? .max : next
         setOwnStatus(stage == .leaving ? .leaving : .alive, withRecord: withRecord)
     }
 
-    /// Only we issue our incarnations and say what they say: whoever knows another one met another process with our id.
+    /// Whether the update describes a state that this peer never issued, which means that another process uses the same ID.
     func isOfTwin(_ heard: MemberClaim) -> Bool {
         if heard.incarnation != me.incarnation { return heard.incarnation > me.incarnation }
         return heard.content != me.hlc || (heard.status == .leaving && stage != .leaving)

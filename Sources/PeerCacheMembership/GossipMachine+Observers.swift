@@ -1,10 +1,10 @@
 internal import PeerCacheCore
 
-/// Observers ask peers for what changed in the table. Nobody remembers anything about an observer, and nothing that it says is believed.
+/// Observers poll members for changes to the table. Members keep no state about observers and ignore their reports.
 extension GossipMachine {
-    // MARK: What a peer does
+    // MARK: Member side
 
-    /// Whether an observer may say this: it compares tables and fetches records.
+    /// Whether an observer may send this message. Observers may only compare tables and fetch records.
     package static func isObserversQuestion(_ message: GossipMessage) -> Bool {
         switch message {
         case .digest, .fetch: true
@@ -20,7 +20,7 @@ extension GossipMachine {
         }
     }
 
-    /// Unequal: everything is listed, as an observer has nothing to tell and asks for what it lacks.
+    /// Sends a summary of the whole table if the digests differ. An observer has nothing to contribute, and fetches the records it lacks.
     private mutating func compare(_ theirs: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
         if theirs.cutoff != departedCutoff {
             return send(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: observer, on: connection)
@@ -29,25 +29,25 @@ extension GossipMachine {
         sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)
     }
 
-    // MARK: What an observer does
+    // MARK: Observer side
 
-    /// Once per period: sees that it is connected, and asks one of those whom it is connected to.
+    /// Keeps enough connections open and sends a digest to one connected member. Called once per period.
     mutating func observe() {
         let open = links.keys.filter { links[$0]?.open.isEmpty == false && members[$0]?.status.isPresent == true }
         if open.count < configuration.observedPeers {
             for peer in randomMembers(configuration.observedPeers - open.count, except: open) { dialSoon(peer) }
         }
-        // All that it knew may have been replaced since.
+        // Repeat discovery soon, because all known members may have been replaced.
         if open.isEmpty { resolveAt = resolveAt.map { min($0, now + Self.resolveEverySearching) } }
         if !open.isEmpty { sendDigest(to: open[random.below(open.count)]) }
     }
 
     private static let unlistedFor = Duration.seconds(5)
 
-    /// A peer has listed all that it knows. Whom no peer lists for some seconds is gone: where a whole cluster was replaced while this observer was cut
-    /// off, nobody is left who could say so.
+    /// Removes members that have been missing from complete summaries for several seconds. If the whole cluster was replaced while this
+    /// observer was disconnected, no remaining peer could report their departure.
     mutating func dropUnlisted(_ theirs: TableSummary, _ cutoff: UInt64) {
-        let listed = Set(theirs.entries.map(\.id))  // asked for membership, never iterated
+        let listed = Set(theirs.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
         for member in members.values where isListed(member, cutoff) {
             let id = member.record.id
             guard theirs.from <= id, id <= theirs.through else { continue }
@@ -63,7 +63,7 @@ extension GossipMachine {
         }
     }
 
-    /// The peer forgets the departed at another time: its cut-off becomes ours, forwards or back, and we ask again.
+    /// Adopts the peer's purge cutoff, whether it is earlier or later than the local one, and repeats the sync.
     mutating func takeCutoff(_ theirs: TableDigest, of peer: PeerID) {
         guard theirs.cutoff != departedCutoff else { return }
         departedCutoff = theirs.cutoff

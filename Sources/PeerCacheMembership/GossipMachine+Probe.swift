@@ -1,17 +1,17 @@
 internal import PeerCacheCore
 
-/// One member is probed per period: directly, then through others and over fresh connections.
+/// Probes one member per period, first directly, and then through relays and over new connections.
 extension GossipMachine {
     private static let relaysMax = 256
 
-    /// The period as our health and the network have it.
+    /// The probe period, extended for poor local health and for a slow network.
     private var period: Duration {
         let usual = configuration.period * (1 + healthScore), wanted = relaysAt, planned = scaled(configuration.relaysAt)
         if wanted <= planned { return usual }
         return usual * (wanted.nanosecondsSaturating / 1_000) / max(1, planned.nanosecondsSaturating / 1_000)
     }
 
-    /// The wait before others are asked: three round trips on a slow network.
+    /// The delay before indirect probes start, which is at least three round trips.
     private var relaysAt: Duration { max(scaled(configuration.relaysAt), .nanoseconds(min(roundTrip, 10_000_000_000) * 3)) }
 
     mutating func startPeriod() {
@@ -26,7 +26,7 @@ extension GossipMachine {
         stepProbe()
     }
 
-    /// The next one of the lap that is present; a new lap is shuffled. O(members) once per lap.
+    /// Returns the next present member in the round, and shuffles a new round when this one ends. O(members) once per round.
     private mutating func nextTarget() -> PeerID? {
         for _ in 0..<2 {
             while lapPosition < lap.count {
@@ -40,13 +40,13 @@ extension GossipMachine {
         return nil
     }
 
-    /// Everybody, or in a large cluster those whom this peer watches.
+    /// Returns the members to probe: all others, or only those that this peer watches if the cluster is large.
     private mutating func probed() -> [PeerID] {
         if members.count - departedCount > configuration.fullMeshMax { return watchedByMe() }
         return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
     }
 
-    /// A newcomer comes somewhere into what is left of the lap.
+    /// Inserts a new member at a random position in the rest of the probe round.
     mutating func addToLap(_ id: PeerID) {
         guard members.count - departedCount <= configuration.fullMeshMax, !configuration.isObserver else { return }
         let left = lap.count - lapPosition
@@ -55,7 +55,7 @@ extension GossipMachine {
 
     // MARK: Steps
 
-    /// Direct pings, then relays and the first fresh dial at once, then more fresh dials.
+    /// Runs the next step of the probe. Direct pings come first, then the relays together with the first dial, and then the other dials.
     mutating func stepProbe() {
         stepAt = nil
         guard let current = probe, !current.isAnswered, links.contains(current.target) else { return }
@@ -72,7 +72,7 @@ extension GossipMachine {
         if at < current.endsAt { stepAt = max(at, now) }
     }
 
-    /// When a step is due, from the start of the probe; nil: there is no such step.
+    /// Returns the offset of a step from the start of the probe, or `nil` if there is no such step.
     private func stepTime(_ step: Int) -> Duration? {
         let pings = configuration.pingsAt.count
         if step < pings { return scaled(configuration.pingsAt[step]) }
@@ -92,13 +92,13 @@ extension GossipMachine {
         for peer in chosen { post(.relay(sequence: current.sequence, target: current.target, claims: takeClaims()), to: peer) }
     }
 
-    /// The period is over.
+    /// Ends the current probe, and suspects its target if it did not respond.
     private mutating func endProbe() {
         guard let ended = probe else { return }
         probe = nil
         stepAt = nil
         guard !ended.isAnswered, let member = members[ended.target], member.status.isPresent else { return }
-        // Relays that do not even say no suggest that this peer is slow or cut off; a single one may be so itself.
+        // Missing nacks suggest that this peer is slow or partitioned. With only one relay, the relay itself could be at fault.
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
         changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
         trace(.probeFailed(ended.target))
@@ -106,9 +106,9 @@ extension GossipMachine {
         suspect(member)
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
-    /// An ack: of our probe's target or of a relay that heard it, of a target to us as a relay, or of a suspect that we challenged.
+    /// Handles an ack for this peer's own probe (direct or relayed), for a probe that it relays, or for a challenge.
     mutating func answered(_ sequence: UInt64, by peer: PeerID) {
         if let current = probe, current.sequence == sequence { probeSucceeded(measured: current.step == 1 && current.target == peer) }
         if let relay = relays[sequence], relay.target == peer {
@@ -127,14 +127,14 @@ extension GossipMachine {
         if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
     }
 
-    /// Lower quartile by steps of 1/16: three steps down weigh as much as one up.
+    /// Updates the estimate of the lower quartile in steps of 1/16. Samples below the estimate move it three times as far as those above.
     private mutating func noteRoundTrip(_ sample: Int64) {
         if roundTrip == 0 { return roundTrip = max(1, sample) }
         let step = max(4, roundTrip / 16)
         roundTrip = sample > roundTrip ? roundTrip + step / 4 : max(1, roundTrip - step * 3 / 4)
     }
 
-    // MARK: For others
+    // MARK: Relaying
 
     mutating func relay(_ asked: UInt64, to target: PeerID, for asker: PeerID) {
         guard target != me.id, members[target]?.status.isPresent == true, relays.count < Self.relaysMax else {

@@ -1,28 +1,28 @@
 package import PeerCacheCore
 
-/// Why a peer that knows no other should not take itself for the only one yet.
+/// The reason why a peer that knows no other members should not yet assume that it is alone.
 package enum Solitude: Hashable, Sendable {
-    /// Discovery has not answered yet, or addresses that it names have not been tried.
+    /// Discovery has not responded yet, or some of the discovered addresses have not been tried.
     case searching
-    /// Discovery does not know this peer yet, so others that have just started may be missing as well.
+    /// Discovery does not list this peer yet, so other newly started peers may be missing too.
     case unlisted
-    /// Discovery has given no answer in all that time: there may be others.
+    /// Discovery did not respond during the whole search, so other peers may exist.
     case undiscovered
-    /// At one of the addresses is a peer that refuses this one, or that this one refuses.
+    /// A peer at one of the discovered addresses rejects this peer, or is rejected by it.
     case foreign(PeerAddress, ForeignReason)
 
-    /// Others will probably be found within seconds.
+    /// Whether other peers are likely to be found within seconds.
     package var isSearching: Bool { self == .searching || self == .unlisted }
 }
 
 extension GossipMachine {
-    /// Nil: it knows others, or discovery shows that there are none. For a peer that has discovery. O(members + addresses).
+    /// `nil` if other members are known or discovery shows that there are none. Only meaningful with discovery. O(members + addresses).
     package var solitude: Solitude? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
         for (address, place) in zip(foreign.keys, foreign.values) where places.contains(address) && isFresh(place) {
             switch place.reason {
             case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, place.reason)
-            // Another version is normal during a deploy, which waits for this peer to be ready.
+            // A version mismatch is normal during a rolling deploy, which waits for this peer to become ready.
             case .version, .settings, .isSelf: break
             }
         }
@@ -46,19 +46,19 @@ extension GossipMachine {
         now - joinedAt < configuration.searchMax && !(hasDiscovered && places.values.allSatisfy { $0.isKnown || $0.isTried })
     }
 
-    /// Discovery has answered, and may not know yet who else there is.
+    /// Whether discovery has responded but its result may still be stale.
     var isProbablyUnlisted: Bool {
         guard let since = answeredSince else { return false }
         return mayBeUnlisted && now - since < configuration.unlistedMax
     }
 
-    /// Name servers cache that a name is unknown, or which addresses it had. An answer with this peer's own host was made after its start, so it has
-    /// everybody who was there before, too.
+    /// Whether the discovery result may predate this peer. Name servers cache both positive and negative responses, but a result that
+    /// contains this peer's host was produced after it started, and so includes all earlier peers.
     private var mayBeUnlisted: Bool {
         if !hasDiscovered { return true }
         return configuration.isListed && !places.keys.contains { $0.host == me.address.host || ownAddresses.contains($0) }
     }
 
-    /// The last dial was a short time ago, so the reason still holds.
+    /// Whether the address was dialled recently enough for its rejection reason to be current.
     private func isFresh(_ place: ForeignPlace) -> Bool { place.restUntil + (configuration.dialLimit + configuration.dialLimit) > now }
 }

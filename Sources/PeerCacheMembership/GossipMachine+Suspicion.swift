@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
-/// From a suspicion to the verdict: each confirmation shortens it, the suspect may refute all the time, and is challenged before the end.
+/// Suspicions. Each confirmation shortens the timeout. The suspect can refute at any time and is challenged before it is declared dead.
 extension GossipMachine {
-    /// Our own probe failed, or an old verdict makes us doubt.
+    /// Suspects a member because a local probe failed, or because a full sync reported it as dead in `verdict`.
     mutating func suspect(_ member: Member, verdict: Member? = nil) {
         let peer = member.record.id
         switch member.status {
@@ -12,7 +12,7 @@ extension GossipMachine {
             spread(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
         case .suspect: heardSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
         case .leaving:
-            // A leaving member holds no slots, so the suspicion is not spread. It ends in a verdict, so that no member stays `leaving` for ever.
+            // A leaving member holds no slots, so this is not gossiped. It still times out, so that no member stays `leaving` forever.
             if links.change(peer, { $0.suspicion == nil }) == true {
                 startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
             }
@@ -26,7 +26,7 @@ extension GossipMachine {
         let count = memberCount
         let logarithm = max(1 << 16, IntegerLogarithm.base10(count))
         let shortest = scaled(configuration.period * configuration.suspicionFactor) * logarithm / (1 << 16)
-        // Too few are there to confirm it: it starts at its minimum.
+        // Start at the minimum timeout if there are too few members to confirm the suspicion.
         let longest = count - 2 < configuration.confirmations ? shortest : shortest * configuration.suspicionMaxFactor
         let suspicion = Suspicion(
             incarnation: incarnation, startedAt: now, accusers: accuser == 0 ? [] : [accuser], shortest: shortest, longest: longest,
@@ -35,7 +35,7 @@ extension GossipMachine {
         scheduleEnd(of: suspicion, about: peer)
     }
 
-    /// Somebody else found it silent too.
+    /// Shortens the suspicion timeout because another peer has also found the member unresponsive.
     mutating func confirm(_ peer: PeerID, by accuser: UInt32) {
         guard var suspicion = links[peer]?.suspicion, case .running = suspicion.phase, accuser != 0,
             suspicion.accusers.count <= configuration.confirmations, !suspicion.accusers.contains(accuser)
@@ -94,7 +94,7 @@ extension GossipMachine {
         verify(peer, verifying.generation)
     }
 
-    /// The next challenge, and at the end the verdict.
+    /// Sends the next final challenge, or declares the member dead if none are left.
     mutating func verify(_ peer: PeerID, _ generation: UInt64) {
         guard let member = members[peer], member.status.isPresent, let suspicion = links[peer]?.suspicion,
             suspicion.generation == generation, case .verifying(let verdict) = suspicion.phase
@@ -113,7 +113,7 @@ extension GossipMachine {
         after(scaled(wait), .challenge(peer, generation: generation))
     }
 
-    /// On every open connection, and on a fresh one.
+    /// Sends a challenge on every open connection to the member, and dials a new one.
     private mutating func challenge(_ peer: PeerID) {
         guard let member = members[peer], let link = links[peer], let suspicion = numbered(peer) else { return }
         let ping = GossipMessage.ping(sequence: suspicion.sequence, placement: digest, claims: [accusation(of: member, suspicion)])
@@ -121,7 +121,7 @@ extension GossipMachine {
         dialFresh(peer)
     }
 
-    /// The suspicion, with a sequence for its challenges.
+    /// Returns the member's suspicion, first assigning a sequence number for its challenges if it has none.
     private mutating func numbered(_ peer: PeerID) -> Suspicion? {
         guard var suspicion = links[peer]?.suspicion else { return nil }
         if suspicion.sequence == 0 {
@@ -140,14 +140,14 @@ extension GossipMachine {
         return MemberClaim(accused, accuser: me.id.originTag, withRecord: false)
     }
 
-    /// A fresh connection to a suspect: the first thing it carries is the accusation.
+    /// Sends a challenge as the first message on a new connection to a suspect.
     mutating func accuseFreshly(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let suspicion = numbered(peer) else { return }
         let claims = [accusation(of: member, suspicion)]
         send(.ping(sequence: suspicion.sequence, placement: digest, claims: claims), to: peer, on: connection)
     }
 
-    /// Others hold it for dead, but it talks to us: it is challenged first.
+    /// Challenges a member that another peer reports as dead, but that recently sent a frame to this peer.
     mutating func doubt(_ verdict: Member, from teller: PeerID) {
         let peer = verdict.record.id
         guard let link = links[peer] else { return }
@@ -158,8 +158,8 @@ extension GossipMachine {
         startVerifying(peer, suspicion)
     }
 
-    /// Another peer answered at its address. It hears that it is suspect, not that it is dead: so far nobody has given a verdict, and
-    /// whoever hears of one gives up what it stores.
+    /// Challenges a member because another peer responded at its address. The challenge says `suspect` rather than `dead`, because no peer
+    /// has declared it dead yet, and a member that learns of its own death stops trusting its stored data.
     mutating func doubt(_ member: Member, replacedBy successor: PeerID) {
         let peer = member.record.id
         guard let link = links[peer], link.suspicion?.successor == nil else { return }
@@ -169,12 +169,12 @@ extension GossipMachine {
         startVerifying(peer, suspicion)
     }
 
-    /// A suspicion that goes on to the challenges at once.
+    /// Returns a suspicion with no timeout, for starting the final challenges immediately.
     private func newDoubt(of member: Member) -> Suspicion {
         Suspicion(incarnation: member.record.incarnation, startedAt: now, accusers: [], shortest: .zero, longest: .zero, generation: 0)
     }
 
-    /// It answered us. Its refutation is on the way to everybody; until that comes the table keeps the status.
+    /// Ends the suspicion because the member responded. Its status in the table stays unchanged until its refutation arrives.
     mutating func lift(_ peer: PeerID) {
         if let suspicion = links[peer]?.suspicion, suspicion.isOfReplacement, let member = members[peer] {
             noteConflict(of: member.record, with: suspicion.successor)
@@ -183,14 +183,14 @@ extension GossipMachine {
         trace(.suspicionLifted(peer))
     }
 
-    // MARK: Verdicts
+    // MARK: Departures
 
     mutating func declareDead(_ member: Member, _ cause: DeathCause) {
         put(Member(member.record, status: .dead, cause: cause, since: now.hlc), over: member)
         spread(member.record.id, withRecord: false, urgently: true)
     }
 
-    /// The member said goodbye for good.
+    /// Marks the member as `left` after its final goodbye.
     mutating func declareLeft(_ member: Member) {
         put(Member(member.record, status: .left, since: now.hlc), over: member)
         spread(member.record.id, withRecord: false, urgently: true)

@@ -1,13 +1,13 @@
 internal import PeerCacheCore
 
-/// Comparing tables: first their digests, then lists of what differs; then each side fetches the records that it lacks, in pages.
+/// Full sync. Two peers compare digests, exchange summaries of what differs, and then fetch the records they lack in batches.
 extension GossipMachine {
-    /// A table that we complete from a peer's. One page is in flight.
+    /// The progress of fetching missing records from one peer. One batch is in flight at a time.
     struct SyncSession: Sendable {
         var peer: PeerID
-        /// Where it was asked for last.
+        /// The connection on which the latest batch was requested.
         var connection: ConnectionID
-        /// Asked for, then still to be asked for.
+        /// The IDs in the batch that is in flight. `remaining` holds those that have not been requested yet.
         var asked: [PeerID] = []
         var remaining: [PeerID]
         var movedAt: Instant
@@ -29,7 +29,7 @@ extension GossipMachine {
         if let peer = randomMembers(1, except: []).first { sendDigest(to: peer) }
     }
 
-    /// On request of the owner (`notOwner`).
+    /// Starts a rate-limited full sync for `Command.sync`, which the cache issues after a `notOwner` response.
     mutating func exchange(with peer: PeerID) {
         guard let link = links[peer] else { return }
         if let last = link.syncedAt, now - last < Self.commandEvery { return }
@@ -48,7 +48,7 @@ extension GossipMachine {
 
     mutating func compare(_ theirs: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if theirs.cutoff < departedCutoff {
-            // They remember verdicts that we forgot: compared from our cut-off on, which is the higher one, so this ends.
+            // The peer still has members that we have purged. Reply with our higher cutoff, which it will use, so this cannot loop.
             if theirs.low == digest, theirs.high == secondSum { return }
             return send(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: peer, on: connection)
         }
@@ -64,7 +64,7 @@ extension GossipMachine {
         send(.ranges(cutoff: theirs.cutoff, sums: rangeSums(theirs.cutoff)), to: peer, on: connection)
     }
 
-    /// By the highest bits of the ids, which are random. O(members).
+    /// Returns a checksum for each ID range. The ranges are defined by the top bits of the IDs, which are random. O(members).
     private func rangeSums(_ cutoff: UInt64) -> [UInt64] {
         var sums = [UInt64](repeating: 0, count: Self.ranges)
         for member in members.values where isListed(member, cutoff) { sums[range(of: member.record.id)] &+= member.digestPart }
@@ -80,7 +80,7 @@ extension GossipMachine {
         if differing.contains(true) { sendSummaries(differing, max(cutoff, departedCutoff), to: peer, on: connection) }
     }
 
-    /// Lists what we know in the ranges that differ, neighbours together, at most `summaryEntriesMax` in a message.
+    /// Sends summaries of the ranges that differ. Adjacent ranges share a message, up to `summaryEntriesMax` entries.
     mutating func sendSummaries(_ differing: [Bool], _ cutoff: UInt64, to peer: PeerID, on connection: ConnectionID) {
         var from: PeerID?, entries: [TableSummary.Entry] = []
         var messages: [TableSummary] = []
@@ -116,11 +116,11 @@ extension GossipMachine {
         TableSummary.Entry(id: member.record.id, incarnation: member.record.incarnation, status: member.status)
     }
 
-    /// Whether one state of a member says more than another.
+    /// Whether `one` supersedes `other`.
     private static func isNewer(_ one: TableSummary.Entry, than other: TableSummary.Entry) -> Bool {
         if one.status == .left || other.status == .left { return one.status == .left && other.status != .left }
         if one.incarnation != other.incarnation { return one.incarnation > other.incarnation }
-        // `suspect` counts as `alive`: it travels as news, and would make tables differ all the time.
+        // Treat `suspect` as `alive`. Suspicions spread by gossip, and would otherwise make tables differ constantly.
         let rank = { (status: MemberStatus) in status.isPlaced ? 0 : status == .leaving ? 1 : 2 }
         return rank(one.status) > rank(other.status)
     }
@@ -133,7 +133,7 @@ extension GossipMachine {
         var wanted: [PeerID] = []
         for entry in theirs.entries {
             if entry.id == me.id {
-                // Of ourselves only what we have to refute matters.
+                // Fetch this peer's own entry only if it has to be refuted.
                 if entry.status == .dead || entry.incarnation > me.incarnation { wanted.append(me.id) }
             } else if members[entry.id].map({ Self.isNewer(entry, than: Self.entry($0)) }) ?? true {
                 wanted.append(entry.id)
@@ -142,7 +142,7 @@ extension GossipMachine {
         fetch(wanted, from: peer, on: connection)
         guard theirs.isComplete else { return }
         if configuration.isObserver { return dropUnlisted(theirs, cutoff) }
-        // Both lists are in id order: one pass.
+        // Both lists are sorted by ID, so one pass is enough.
         var index = members.position(of: theirs.from), next = 0, offered: [TableSummary.Entry] = []
         while index < members.count, members.keys[index] <= theirs.through, offered.count < Self.summaryEntriesMax {
             let member = members.values[index], mine = Self.entry(member)
@@ -156,7 +156,7 @@ extension GossipMachine {
         send(.summary(offer), to: peer, on: connection)
     }
 
-    // MARK: Pages
+    // MARK: Batches
 
     private mutating func fetch(_ ids: [PeerID], from peer: PeerID, on connection: ConnectionID) {
         guard !ids.isEmpty else { return }
@@ -184,7 +184,7 @@ extension GossipMachine {
         send(.fetch(page), to: syncs[index].peer, on: connection)
     }
 
-    /// As many as fit into a page, at least one.
+    /// Responds with as many of the requested entries as fit into a batch. The first entry always fits.
     mutating func answerFetch(of ids: [PeerID], from peer: PeerID, on connection: ConnectionID) {
         var page: [Member] = [], bytes = 0
         for id in ids.prefix(Self.pageMembers) {
@@ -202,15 +202,15 @@ extension GossipMachine {
         }
         for member in theirs { merge(member, .table(peer)) }
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
-        let got = Set(theirs.map(\.record.id))  // asked for membership, never iterated
+        let got = Set(theirs.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
         let missing = syncs[index].asked.filter { !got.contains($0) }
-        // What the page had no room for is asked for again; of an answer with nothing that was asked for, nothing.
+        // Request the entries that did not fit again, unless the response contained none of the requested entries.
         if missing.count < syncs[index].asked.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
         syncs[index].asked = []
         nextPage(index, on: connection)
     }
 
-    /// What was asked for on it comes no more.
+    /// Abandons the syncs on a closed connection, because their responses will never arrive.
     mutating func dropSyncs(on connection: ConnectionID) { syncs.removeAll { $0.connection == connection } }
 
     mutating func dropOldSyncs() {

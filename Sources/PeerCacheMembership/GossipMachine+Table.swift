@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 
-/// The table itself: every change of an entry, what follows from it, and its bounds.
+/// Applies changes to the member table, updates the state derived from it, and enforces its size limits.
 extension GossipMachine {
-    /// The only place that changes another member's entry.
+    /// Stores another member's entry. All changes to such entries go through this method.
     mutating func put(_ member: Member, over old: Member?) {
         let id = member.record.id
         members[id] = member
@@ -38,7 +38,7 @@ extension GossipMachine {
         announce(member, over: old)
     }
 
-    /// A suspicion ends with a higher incarnation, or when its subject is gone.
+    /// Ends the suspicion if the member has departed or has announced a higher incarnation.
     private mutating func settleSuspicion(of member: Member) {
         let id = member.record.id
         guard let suspicion = links[id]?.suspicion, !member.status.isPresent || member.record.incarnation > suspicion.incarnation else {
@@ -48,8 +48,8 @@ extension GossipMachine {
         if member.status.isPresent, suspicion.isOfReplacement { noteConflict(of: member.record, with: suspicion.successor) }
     }
 
-    /// A process that was stopped may refute an old suspicion without having heard that it was declared dead since. It is told of the verdict on an open
-    /// connection and on each new one, until its next incarnation shows that it knows.
+    /// Makes sure that a returning member learns that it was declared dead, because a paused process may refute an older suspicion without
+    /// knowing that. The report is sent on an open connection and on each new one, until the member's next incarnation confirms it.
     private mutating func settleVerdict(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
@@ -59,7 +59,7 @@ extension GossipMachine {
         send(.claims(placement: digest, [verdict]), to: id, on: connection)
     }
 
-    /// Keeps the counts and the sums. `change` is 1 or -1.
+    /// Adds the member to the counts and digests if `change` is 1, or removes it if `change` is -1.
     private mutating func account(_ member: Member?, _ change: Int) {
         guard let member else { return }
         if member.status.isPlaced { placedCount += change }
@@ -70,7 +70,7 @@ extension GossipMachine {
     }
 
     private mutating func announce(_ member: Member, over old: Member?) {
-        guard member.status.isPresent || old?.status.isPresent == true else { return }  // news about the departed
+        guard member.status.isPresent || old?.status.isPresent == true else { return }  // Changes to departed members produce no events.
         let id = member.record.id
         switch old?.status {
         case nil: emit(.joined(member.record))
@@ -87,7 +87,7 @@ extension GossipMachine {
         }
     }
 
-    /// Our own entry.
+    /// Updates and gossips this peer's own entry.
     mutating func setOwnStatus(_ status: MemberStatus, withRecord: Bool) {
         if configuration.isObserver { return }
         let old = members[me.id]
@@ -99,7 +99,7 @@ extension GossipMachine {
         spread(me.id, withRecord: withRecord, urgently: true)
     }
 
-    /// After every change: drops what is over the limits and tells whoever builds the placement.
+    /// Purges departed members beyond the limit, and emits `placementChanged` if the digest changed. Called after each input.
     mutating func settleTable() {
         if placesChanged, placesAt == nil, stage == .joined, !places.isEmpty {
             placesAt = now + (places.count <= 64 ? Duration.milliseconds(50) : .milliseconds(500))
@@ -117,13 +117,13 @@ extension GossipMachine {
         }
     }
 
-    /// `dead` and `left` members, the oldest verdict first.
+    /// Returns the `dead` and `left` members, oldest departure first.
     func departed() -> [Member] {
         members.values.filter { !$0.status.isPresent && $0.record.id != me.id }
             .sorted { ($0.since, $0.record.id) < ($1.since, $1.record.id) }
     }
 
-    /// The first of ``departed()``. In one pass without a copy, as each newcomer to a full table asks.
+    /// Returns the first of ``departed()`` in one pass without copying, because it is called for every member that joins a full table.
     func oldestDeparted() -> Member? {
         if departedCount == 0 { return nil }
         var oldest: (since: UInt64, index: Int)?
@@ -134,7 +134,7 @@ extension GossipMachine {
         return oldest.map { members.values[$0.index] }
     }
 
-    /// Drops a departed member for want of room or for its age. The cut-off moves along so that others do not teach it to us again.
+    /// Purges a departed member because of its age or for lack of space. Advances the cutoff, so that other peers do not add it back.
     mutating func forget(_ member: Member) {
         departedCutoff = max(departedCutoff, member.since == .max ? .max : member.since + 1)
         drop(member)
@@ -150,7 +150,7 @@ extension GossipMachine {
         tableChanged = true
     }
 
-    /// The departed are kept for whole hours of HLC time, so that peers whose clocks differ a little forget the same ones.
+    /// Purges old departed members. The cutoff advances in whole HLC hours, so that peers with slight clock skew purge the same members.
     mutating func moveCutoff() {
         let hours = now.clusterMilliseconds / 3_600_000
         let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)

@@ -1,8 +1,7 @@
 internal import PeerCacheCore
 
-/// What is done when its time has come.
 extension GossipMachine {
-    /// Due timers that one turn runs: more than a machine of `membersMax` members has; what is left comes with the next tick.
+    /// The most timers to run in one pass, which is more than `membersMax` members need. Any others run on the next tick.
     private static let timersPerTurn = 100_000
     private static let historyEvery = Duration.seconds(10)
     private static let historyMax = 7
@@ -17,7 +16,7 @@ extension GossipMachine {
 
     private func isDue(_ time: Instant?) -> Bool { time.map { $0 <= now } ?? false }
 
-    /// Runs what is due, whatever the input was.
+    /// Runs all timers that are due. Called for every input, not only for ticks.
     mutating func runTimers() {
         if isDue(resolveAt) { resolve() }
         if isDue(retryAt) { retryDeadMember() }
@@ -56,12 +55,12 @@ extension GossipMachine {
         return generation
     }
 
-    /// A wait, prolonged by `healthScore`.
+    /// Returns the duration extended according to `healthScore`.
     func scaled(_ duration: Duration) -> Duration { duration * (1 + healthScore) }
 
     mutating func changeHealth(by change: Int) { healthScore = max(0, min(7, healthScore + change)) }
 
-    /// This process was stopped, or the machine was busy. That nothing was heard meanwhile proves nothing, so all waits grow by that time.
+    /// Extends all timeouts after the process was paused or the host was overloaded, because silence during that time proves nothing.
     mutating func stoodStill(for lateness: Duration) {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
@@ -88,7 +87,7 @@ extension GossipMachine {
         if let peer = randomMembers(1, except: []).first { sendDigest(to: peer) }
     }
 
-    // MARK: Once per period
+    // MARK: Periodic maintenance
 
     mutating func keepHouse() {
         let now = now
@@ -104,8 +103,8 @@ extension GossipMachine {
         rests.removeAll { _, until in until <= now }
     }
 
-    /// Whether more than half of the members of a minute ago are suspect or dead here. Those do not count that were started anew, this peer
-    /// included. Not if as many newcomers have joined, even if those have left on purpose since.
+    /// Emits `isolated` if more than half of the members of a minute ago are now suspect or dead. Members that restarted, including this
+    /// peer, do not count. The event is suppressed if as many new members have joined, even if they have since left gracefully.
     private mutating func noteIsolation() {
         // A leaving peer is no longer part of `placedCount`.
         let others = placedCount - (stage == .leaving ? 0 : 1)
@@ -130,13 +129,13 @@ extension GossipMachine {
         isIsolated = isNow
     }
 
-    /// A reading of the table.
+    /// A periodic sample of the member counts, used to detect isolation.
     struct Placed: Sendable {
-        /// Members that held slots, without this peer.
+        /// The number of placed members, excluding this peer.
         var others: Int
-        /// ``GossipMachine/deathCount``.
+        /// The value of ``GossipMachine/deathCount``.
         var deaths: Int
-        /// ``GossipMachine/leftCount``.
+        /// The value of ``GossipMachine/leftCount``.
         var left: Int
     }
 }

@@ -1,63 +1,67 @@
+// PeerCacheMembership maintains the member table and detects failed peers. It performs no I/O and reads no clock. `GossipMachine` turns
+// timestamped inputs into effects, and PeerCacheTransport executes them, so tests can run whole clusters deterministically. Other modules
+// read the table through `MembershipView`.
 package import PeerCacheCore
 
-/// Who is in the cluster: SWIM over streams (Das, Gupta, Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group
-/// Membership Protocol", 2002), with suspicion and local health after "Lifeguard" (Dadgar, Phillips, Currey, 2017). It differs where streams do: a
-/// lost packet is a delay, so a silent member is also dialled anew; a suspect is challenged before the verdict; and a refused port is evidence of a
-/// crash. The page Membership.md has all rules.
+/// The state machine that tracks cluster membership, driven by the transport. It implements SWIM (Das, Gupta, Motivala, "SWIM: Scalable
+/// Weakly-consistent Infection-style Process Group Membership Protocol", 2002), with suspicion and local health from "Lifeguard" (Dadgar,
+/// Phillips, Currey, 2017), adapted to TCP. Packet loss appears as delay, so an unresponsive member is also redialled. A suspect is
+/// challenged before it is declared dead, and a refused connection is evidence of a crash. Membership.md lists all the rules.
 package struct GossipMachine: Sendable {
     let configuration: GossipConfiguration
     var random: SplitMix64
     var stage = Stage.idle
 
-    /// This peer's own record, for handshakes. Its incarnation rises when it refutes, leaves or is updated.
+    /// This peer's own record, which is sent in handshakes. Its incarnation increases when the peer refutes, leaves or updates the record.
     package internal(set) var me: MemberRecord
-    /// The highest incarnation of ours that somebody held for dead, as far as we heard.
+    /// The highest incarnation at which this peer is known to have been declared dead.
     var deadIncarnation: UInt32 = 0
-    /// Every member in id order, this peer included. At most `membersMax`.
+    /// The member table, including this peer. It has at most `membersMax` entries.
     var members = SortedMap<PeerID, Member>()
-    /// Of the table: members that hold slots, this peer included, and those that are gone.
+    /// The numbers of placed (including this peer), suspect and departed members in the table.
     var placedCount = 1
     var suspectCount = 0
     var departedCount = 0
-    /// How many that held slots have died, and by the number of their death those that have not returned: of the last minute.
+    /// The total number of placed members that have died. `deaths` holds those that died in the last minute and have not returned, each
+    /// with the value of this counter at its death.
     var deathCount = 0
     var deaths = SortedMap<PeerID, Int>()
-    /// How many that held slots went on purpose.
+    /// The total number of placed members that left gracefully.
     var leftCount = 0
-    /// Origin tags of present members.
+    /// The present members by origin tag.
     var originTags = SortedMap<UInt32, PeerID>()
     var version: UInt64 = 1
-    /// Sums over the table (``MembershipView/digest``), kept up to date with each change.
+    /// The two checksums of the table (``MembershipView/digest``), which are updated incrementally.
     var digest: UInt64 = 0
     var secondSum: UInt64 = 0
-    /// Of the last `placementChanged`.
+    /// The digest in the most recent `placementChanged` event.
     var announcedDigest: UInt64 = 0
-    /// Verdicts issued before this HLC reading are forgotten and not taken in again.
+    /// Members that departed before this HLC reading are purged and not added again.
     var departedCutoff: UInt64 = 0
 
     var links = SortedMap<PeerID, Link>()
     /// The peer at the other end of each open connection.
     var connections = SortedMap<ConnectionID, PeerID>()
-    /// Those that this peer has closed, the latest last.
+    /// The connections that this peer closed recently, oldest first.
     var closed: [(id: ConnectionID, peer: PeerID)] = []
     var dials = SortedMap<ConnectionID, Dial>()
     var lastDial: ConnectionID = 0
-    /// Members whose dial waits for one of `dialsMax` to end, first come first served.
+    /// A FIFO queue of the members that are waiting to be dialled because `dialsMax` dials are in flight.
     var dialQueue: [PeerID] = []
 
-    /// The order in which members are probed, and how far we are.
+    /// The order in which members are probed in the current round.
     var lap: [PeerID] = []
     var lapPosition = 0
-    /// In a large cluster: those whom we watch, and those who watch us.
+    /// The members that this peer watches, and those that watch it. Maintained only in clusters larger than `fullMeshMax`.
     var watched: [PeerID] = []
     var watchingMe: [PeerID] = []
     var watchedVersion: UInt64 = 0
     var probe: Probe?
     var relays = SortedMap<UInt64, Relay>()
     var sequence: UInt64 = 0
-    /// Local health, 0...7.
+    /// The local health score, from 0 (healthy) to 7.
     package internal(set) var healthScore = 0
-    /// Lower quartile of the round-trip times, in nanoseconds; lost packets do not move it.
+    /// The lower quartile of the round-trip times, in nanoseconds. Unlike a mean, it is not skewed by packet loss.
     var roundTrip: Int64 = 0
 
     var queue = BroadcastQueue()
@@ -69,22 +73,22 @@ package struct GossipMachine: Sendable {
 
     var places = SortedMap<PeerAddress, Place>()
     var foreign = SortedMap<PeerAddress, ForeignPlace>()
-    /// Until when addresses rest at which we met ourselves. At most `ownAddressesMax`.
+    /// The addresses at which a dial reached this process, and when each may be dialled again. At most `ownAddressesMax` entries.
     var ownAddresses = SortedMap<PeerAddress, Instant>()
     var hadContact = false
-    /// Discovery has answered.
+    /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
-    /// Since when discovery has answered, if only that its names are unknown. A failure takes the latter back.
+    /// When discovery first responded. A response that the names do not exist counts too, but a later failure resets it.
     var answeredSince: Instant?
     var joinedAt = Instant.zero
-    /// Members that an observer knows and a peer has not listed: since when.
+    /// On an observer, the time at which each known member was first missing from a summary.
     var unlisted = SortedMap<PeerID, Instant>()
     var syncs: [SyncSession] = []
     var cases = SortedMap<PeerID, Case>()
     var rests = SortedMap<PeerID, Instant>()
     var warnings = SortedMap<Warning, Instant>()
 
-    // What is due when; nil: not wanted.
+    // The deadlines of the recurring tasks. `nil` means that the task is not scheduled.
     var probeAt: Instant?
     var stepAt: Instant?
     var gossipAt: Instant?
@@ -98,7 +102,7 @@ package struct GossipMachine: Sendable {
     var generation: UInt64 = 0
     var slowRetryAt = Instant.zero
     var retries: UInt64 = 0
-    /// Nobody is judged before: we stood still and may have missed what everybody knows.
+    /// No member is declared dead for being unresponsive before this time, because this peer was paused and may have missed updates.
     var judgesAt = Instant.zero
     var votesAt = Instant.zero
     var contactAt: Instant?
@@ -107,25 +111,25 @@ package struct GossipMachine: Sendable {
     var historyAt: Instant?
     var heardAnybodyAt: Instant?
     var idleAt: Instant?
-    /// Since when the placement of everybody who spoke to us differs from ours.
+    /// The time since which every placement digest received has differed from the local one.
     var differsSince: Instant?
 
-    // Of the input being handled: its time, its effects, and what must be done before it is over.
+    // The state of the input being handled: its time, its effects, and the work to do before `handle` returns.
     var now = Instant.zero
     var effects: [Effect] = []
     var tableChanged = false
     var placesChanged = false
 
-    /// When an address was last dialled at which another process may have our origin tag.
+    /// When this peer last dialled a process that may have the same origin tag.
     var twinSoughtAt: Instant?
 
     static let ownAddressesMax = 64
     private static let roundsPerTurn = 8
 
     /// - Parameters:
-    ///   - me: this peer's record at incarnation 1 or above, with an id drawn for this start.
-    ///   - seed: all randomness of the machine; the same seed and inputs give the same effects.
-    /// - Throws: when the record breaks ``MemberRecord/problem``.
+    ///   - me: This peer's record, with an incarnation of at least 1 and an ID generated for this start.
+    ///   - seed: The source of all randomness. The same seed and inputs produce the same effects.
+    /// - Throws: `OwnRecordError` if the record has a ``MemberRecord/problem``.
     package init(_ configuration: GossipConfiguration, me: MemberRecord, seed: UInt64) throws(OwnRecordError) {
         if let problem = me.problem { throw OwnRecordError(problem: problem) }
         self.configuration = configuration
@@ -143,12 +147,11 @@ package struct GossipMachine: Sendable {
         secondSum = member.secondDigestPart
     }
 
-    /// When the machine wants its next ``Input/tick``; nil before the first input and after it has stopped. The shell keeps one timer.
+    /// When the transport's single timer should deliver the next ``Input/tick``. `nil` before the first input and after stopping.
     package private(set) var nextDeadline: Instant?
 
-    /// Takes one input and appends what the shell must do. `now` may be slightly older than the last one seen.
-    ///
-    /// A ping that brings no news: O(log members), no allocation. A change of the table: O(members).
+    /// Handles one input and appends the effects for the transport to execute. `now` may be slightly earlier than in the previous call. A
+    /// ping without updates takes O(log members) and does not allocate. A change to the table takes O(members).
     package mutating func handle(_ input: Input, now: Instant, into effects: inout [Effect]) {
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
@@ -184,7 +187,7 @@ package struct GossipMachine: Sendable {
     }
 
     private mutating func finishTurn() {
-        // What runs may want something else at once, such as a dial for a message; it settles in two or three rounds.
+        // A task can make more work due immediately, such as a dial for a message. This settles within two or three rounds.
         for _ in 0..<Self.roundsPerTurn {
             runTimers()
             if stage == .stopped { return nextDeadline = nil }
@@ -195,18 +198,17 @@ package struct GossipMachine: Sendable {
         }
     }
 
-    /// The table as it is now. O(1): storage is shared.
+    /// Returns the current member table. O(1), because the storage is shared.
     package func snapshot() -> MembershipView {
         MembershipView(me: me.id, members: members.values, version: version, digest: digest)
     }
 
-    /// No news on the way out, nobody suspected, no case open: for tests.
+    /// Whether no updates, syncs, suspicions or crash votes are pending. Used by tests.
     package var isCalm: Bool { queue.isEmpty && cases.isEmpty && syncs.isEmpty && links.values.allSatisfy { $0.suspicion == nil } }
 
-    /// The id for the shell's `number`th accepted connection (below 2^63; the top bit gets set).
+    /// Returns the ID for the transport's `number`th accepted connection by setting the top bit. `number` must be below 2^63.
     package static func inbound(_ number: UInt64) -> ConnectionID { number | 1 << 63 }
 
-    /// Whether the other side dialled.
     package static func isInbound(_ connection: ConnectionID) -> Bool { connection >> 63 == 1 }
 
     mutating func emit(_ event: MembershipEvent) { effects.append(.event(event)) }

@@ -1,19 +1,19 @@
 package import PeerCacheCore
 
-/// What one peer says about a member: its table entry without what the receiver knows already.
+/// A gossip update about one member. It is the member's table entry, without the record if the receiver should already have it.
 package struct MemberClaim: Hashable, Sendable {
     package var id: PeerID
     package var incarnation: UInt32
     package var status: MemberStatus
-    /// Set when `status` is `dead`, and only then.
+    /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
-    /// As in ``Member/since``.
+    /// See ``Member/since``.
     package var since: UInt64
-    /// ``MemberRecord/hlc``: who holds a record of the same reading knows what this one says.
+    /// The record's ``MemberRecord/hlc``. A receiver that has a record with the same value already knows the contents.
     package var content: UInt64
-    /// Of a suspicion: the origin tag of the peer that found it silent. Different ones confirm each other.
+    /// For a suspicion, the origin tag of the peer that found the member unresponsive. Different accusers confirm each other.
     package var accuser: UInt32
-    /// The record, where the receiver may lack it.
+    /// The full record, included if the receiver may lack it.
     package var record: MemberRecord?
 
     package init(_ member: Member, accuser: UInt32 = 0, withRecord: Bool) {
@@ -31,20 +31,20 @@ package struct MemberClaim: Hashable, Sendable {
     package var encodedBytesBound: Int { 64 + (record?.encodedBytesBound ?? 0) }
 }
 
-/// A step of a case: has this member crashed?
+/// A message in a crash vote, in which a member's watchers decide whether it has crashed.
 package struct Accusation: Hashable, Sendable {
-    /// Raw values travel on the wire.
+    /// The raw values are part of the wire format.
     package enum Step: UInt8, Hashable, Sendable {
-        /// Its address rejects: look for yourselves.
+        /// The member's address rejected a connection, and the receiver should investigate too.
         case accuse
-        /// The rejections of the sender suffice.
+        /// The sender has seen enough rejections to vote that the member crashed.
         case vote
-        /// It answered the sender: the case is closed.
+        /// The member responded to the sender, which cancels the crash vote.
         case objection
     }
     package var step: Step
     package var subject: PeerID
-    /// Of the subject. A higher one known to the receiver voids the step.
+    /// The subject's incarnation. The receiver ignores the message if it knows a higher one.
     package var incarnation: UInt32
 
     package init(_ step: Step, _ subject: PeerID, incarnation: UInt32) {
@@ -54,11 +54,11 @@ package struct Accusation: Hashable, Sendable {
     }
 }
 
-/// 128 bits over (id, incarnation, status class) of every member whose verdict, if there is one, is not older than the cut-off.
+/// A 128-bit hash that starts a full sync. It covers the ID, incarnation and status class of all members not purged by the cutoff.
 package struct TableDigest: Hashable, Sendable {
     package var low: UInt64
     package var high: UInt64
-    /// HLC reading.
+    /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64
 
     package init(low: UInt64, high: UInt64, cutoff: UInt64) {
@@ -68,7 +68,7 @@ package struct TableDigest: Hashable, Sendable {
     }
 }
 
-/// Which members the sender knows in a range of ids, without their records.
+/// The members that the sender knows in a range of IDs, without their records. A full sync uses it to find the records to fetch.
 package struct TableSummary: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package var id: PeerID
@@ -82,13 +82,13 @@ package struct TableSummary: Hashable, Sendable {
         }
     }
     package var from: PeerID
-    /// Inclusive.
+    /// The inclusive upper bound of the range.
     package var through: PeerID
-    /// In id order, each once; the decoder refuses another order.
+    /// The entries in strictly ascending ID order. The decoder rejects any other order.
     package var entries: [Entry]
-    /// Everything in the range is listed, and the receiver tells what the sender lacks. Otherwise only what the receiver lacks is listed.
+    /// If `true`, the whole range is listed and the receiver replies with what the sender lacks. If `false`, this is such a reply.
     package var isComplete: Bool
-    /// Verdicts older than this HLC reading are left out.
+    /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64
 
     package init(from: PeerID, through: PeerID, entries: [Entry], isComplete: Bool, cutoff: UInt64) {
@@ -100,27 +100,27 @@ package struct TableSummary: Hashable, Sendable {
     }
 }
 
-/// What two members tell each other. The sender is the authenticated end of the connection, not a field.
+/// A message of the membership protocol. It has no sender field, because the connection's authenticated peer is the sender.
 package enum GossipMessage: Hashable, Sendable {
-    /// To be answered by `ack` on the same connection. One whose claims accuse the receiver is a challenge.
+    /// A probe, which expects an `ack` on the same connection. It is a challenge if its updates accuse the receiver.
     case ping(sequence: UInt64, placement: UInt64, claims: [MemberClaim])
     case ack(sequence: UInt64, placement: UInt64, claims: [MemberClaim])
-    /// The target of a `relay` did not answer the sender so far.
+    /// Reports that the target of a `relay` has not responded to the sender yet.
     case nack(sequence: UInt64, claims: [MemberClaim])
-    /// Ping the target and pass its answer on.
+    /// Asks the receiver to ping the target and forward its response.
     case relay(sequence: UInt64, target: PeerID, claims: [MemberClaim])
-    /// News.
+    /// Spreads membership updates.
     case claims(placement: UInt64, [MemberClaim])
     case accusation(Accusation)
-    /// Tables are compared. Unequal: answered by `summary` or `ranges`.
+    /// Starts a full sync. If the tables differ, the receiver responds with `summary` or `ranges`.
     case digest(TableDigest)
-    /// Sums over 64 equal ranges of ids. Answered by a `summary` of each range that differs.
+    /// Checksums for 64 equal ID ranges. The receiver responds with a `summary` of the ranges that differ.
     case ranges(cutoff: UInt64, sums: [UInt64])
     case summary(TableSummary)
-    /// Answered by a `sync` of these members.
+    /// Requests these members' entries. The receiver responds with `sync`.
     case fetch([PeerID])
-    /// Entries of the sender's table, as asked for.
+    /// The entries requested by a `fetch`.
     case sync([Member])
-    /// The receiver's advertised address could not be dialled.
+    /// Reports that the sender could not connect to the receiver's advertised address.
     case unreachable(PeerAddress)
 }

@@ -1,90 +1,89 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    /// Where this peer is in its life.
     enum Stage: Sendable { case idle, joined, leaving, stopped }
 
-    /// What we know first hand about another member: kept while it is present, and for a departed one while a connection is open.
+    /// This peer's local state for another member. It is kept while the member is present or has an open connection.
     struct Link: Sendable {
         struct Open: Sendable {
             var id: ConnectionID
-            /// Last frame, or the end of the handshake.
+            /// When the last frame arrived, or when the handshake finished if none has.
             var heardAt: Instant
-            /// When it was first asked something since it last brought a frame.
+            /// When the first ping since the last received frame was sent.
             var askedAt: Instant?
         }
-        /// In the order in which they were established; at most `Link.openMax`.
+        /// The open connections, oldest first. There are at most `Link.openMax`.
         var open: [Open] = []
-        /// Last frame or handshake on any connection; at first, when we learned of the member.
+        /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
         var heardAt: Instant
-        /// When to dial next, if a dial is wanted.
+        /// The time of the next dial, if one is scheduled.
         var dialAt: Instant?
-        /// Dials in flight to it, of any purpose.
+        /// The number of dials in flight to the member, for any purpose.
         var dials = 0
-        /// Wait after the next failed dial, before jitter.
+        /// The delay after the next failed dial, before jitter is added.
         var backoff: Duration
-        /// Messages that a dial was started for; at most `Link.waitingMax`.
+        /// The messages that are waiting for a connection. There are at most `Link.waitingMax`.
         var waiting: [GossipMessage] = []
         var syncedAt: Instant?
         var suspicion: Suspicion?
-        /// When it was told last that we hold it for dead.
+        /// When the member was last told that it has been declared dead.
         var toldAt: Instant?
-        /// The verdict from which it has returned, perhaps without having heard of it; nil from its next incarnation on.
+        /// The death report that the member has returned from, possibly without seeing it. Cleared by the member's next incarnation.
         var verdict: MemberClaim?
-        /// How often we dialled its advertised address back.
+        /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
-        /// The last connection that ended because one side broke the protocol, and the wait after it.
+        /// When a connection last ended with a protocol error, and the reconnect delay that followed.
         var faultAt: Instant?
         var faultPause: Duration = .zero
 
         static let openMax = 4
         static let waitingMax = 4
 
-        /// Whether an open connection brought a frame within `window` before `now`.
+        /// Whether an open connection received a frame within `window` before `now`.
         func isHeard(within window: Duration, of now: Instant) -> Bool { open.contains { now - $0.heardAt < window } }
     }
 
-    /// A member is doubted. Its deadline is computed from `startedAt`, as confirmations move it.
+    /// The state of a suspicion. Its deadline is computed from `startedAt` rather than stored, because confirmations shorten it.
     struct Suspicion: Sendable {
         enum Phase: Sendable {
-            /// It may refute.
+            /// The timeout is running, and the member may refute.
             case running
-            /// We challenge it ourselves before the verdict, ours or that of somebody else, is applied.
+            /// The final challenges are being sent. `verdict` is another peer's death report, or `nil` if this peer is deciding.
             case verifying(verdict: Member?)
         }
         var phase = Phase.running
         var incarnation: UInt32
         var startedAt: Instant
-        /// Origin tags of those who found it silent, the first one first; at most `confirmations` + 1.
+        /// The origin tags of the peers that found the member unresponsive, in order of arrival. At most `confirmations` + 1.
         var accusers: [UInt32]
         var shortest: Duration
         var longest: Duration
-        /// Timers of an earlier suspicion or phase carry another one.
+        /// Distinguishes this suspicion's timers from those of an earlier suspicion or phase.
         var generation: UInt64
-        /// Of the challenges.
+        /// The sequence number of the challenges.
         var sequence: UInt64 = 0
-        /// An old verdict that made us doubt: its subject must hear that others held it for dead.
+        /// The death report from a full sync that caused the suspicion. Challenges include it, so that the member learns of it.
         var verdict: Member?
-        /// Another peer answered at its address: our verdict would be `replaced`. If it answers as well, both stay.
+        /// Another peer that responded at the member's address. The cause of death would be `replaced`. If both respond, both stay.
         var successor: PeerID?
-        /// Our own probe failed: we push.
+        /// The number of challenges sent while the timeout is running. Only a peer that suspects the member itself sends them.
         var pushes = 0
-        /// Challenges of this phase.
+        /// The number of final challenges sent.
         var challenges = 0
 
-        /// Whether its address answered as another peer, to us or to whoever gave the verdict.
+        /// Whether another peer responded at the member's address, either to this peer or to the peer that declared it dead.
         var isOfReplacement: Bool {
             if case .verifying(let verdict?) = phase { return verdict.cause == .replaced }
             return successor != nil
         }
     }
 
-    /// The probe of this period.
+    /// The state of the current period's probe.
     struct Probe: Sendable {
         var target: PeerID
         var sequence: UInt64
         var startedAt: Instant
-        /// Of the list: direct pings, relays, fresh dials.
+        /// The index of the next step in the sequence of direct pings, relays and dials.
         var step = 0
         var endsAt: Instant
         var relays = 0
@@ -92,7 +91,7 @@ extension GossipMachine {
         var isAnswered = false
     }
 
-    /// A probe that we make for somebody else.
+    /// An indirect probe that this peer performs for another member.
     struct Relay: Sendable {
         var asker: PeerID
         var sequence: UInt64
@@ -102,16 +101,16 @@ extension GossipMachine {
     /// A dial in flight.
     struct Dial: Sendable {
         enum Target: Sendable, Equatable {
-            /// A connection to a member.
+            /// Opens a regular connection to a member.
             case member(PeerID)
-            /// A connection that answers a question: replaces what is stuck.
+            /// Tests whether a member responds. The new connection replaces stuck ones.
             case fresh(PeerID)
-            /// For a case that watchers decide together.
+            /// Collects evidence for a crash vote.
             case evidence(PeerID)
             case candidate, deadMember
-            /// Another process that may have our origin tag.
+            /// Checks a process that may have this peer's origin tag.
             case twin
-            /// The address that a newcomer advertises; no connection is wanted.
+            /// Checks a new member's advertised address. The connection itself is not needed.
             case dialBack(PeerID)
 
             var member: PeerID? {
@@ -126,29 +125,29 @@ extension GossipMachine {
         var startedAt: Instant
     }
 
-    /// An address that discovery named.
+    /// The dial state of an address returned by discovery.
     struct Place: Sendable {
         var dialAt: Instant
         var backoff: Duration
-        /// Hash of our id and the address: each peer has its own order, so a mass start spreads over the seeds.
+        /// A hash of this peer's ID and the address. Each peer dials in its own order, which spreads a mass start over the seeds.
         var rank: UInt64
         var isDialling = false
-        /// A dial to it has ended.
+        /// Whether at least one dial to the address has finished.
         var isTried = false
-        /// Who answered here last: discovery may name a host where members advertise an IP address.
+        /// The last peer that responded here. It is needed because discovery may return host names while members advertise IP addresses.
         var answered: PeerID?
-        /// A present member is there, or we are. Derived from the table.
+        /// Whether the address belongs to a present member or to this peer. Derived from the table.
         var isKnown = false
     }
 
-    /// An address that answered as something else than a peer of this cluster.
+    /// An address at which something other than a compatible peer of this cluster responded.
     struct ForeignPlace: Sendable {
         var restUntil: Instant
         var warnedAt: Instant
         var reason: ForeignReason
     }
 
-    /// What a timer of the queue is for.
+    /// The action to run when a timer in `timers` fires.
     enum Task: Sendable {
         case suspicion(PeerID, generation: UInt64)
         case push(PeerID, generation: UInt64)

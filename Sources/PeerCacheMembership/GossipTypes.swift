@@ -1,185 +1,183 @@
 package import PeerCacheCore
 
-/// Names one connection, dialled or accepted, for as long as the process lives.
+/// Identifies a dialled or accepted connection for the lifetime of the process.
 ///
-/// The machine numbers what it dials 1, 2, 3 …; the shell numbers what it accepts with ``GossipMachine/inbound(_:)``, which sets the
-/// top bit. So both count alone and the id tells who dialled.
+/// The machine numbers its dials from 1, and the transport numbers accepted connections with ``GossipMachine/inbound(_:)``, which sets the
+/// top bit. The two counters are therefore independent, and the ID shows which side dialled.
 package typealias ConnectionID = UInt64
 
-/// Why a handshake was answered with no. Raw values travel on the wire.
+/// The reason why a handshake was rejected. The raw values are part of the wire format.
 package enum ForeignReason: UInt8, Hashable, Sendable {
-    /// Another cluster name.
+    /// The cluster names differ.
     case cluster
-    /// Another shared secret.
+    /// The shared secrets differ.
     case secret
-    /// No wire version that both speak.
+    /// The peers have no protocol version in common.
     case version
-    /// Its clock differs from ours by more than `maxOffset`.
+    /// The clocks differ by more than `maxOffset`.
     case clock
-    /// We dialled ourselves.
+    /// The process dialled itself.
     case isSelf
     /// A setting on which all peers must agree differs.
     case settings
-    /// A member of another region, which has a cluster of its own. Never on the wire.
+    /// The peer belongs to another region, which has its own cluster. Never sent on the wire.
     case region
-    /// A web server: the port is the application's. Never on the wire.
+    /// A web server responded, so the port is probably the application's. Never sent on the wire.
     case http
-    /// One of the two uses TLS and the other does not. Never on the wire.
+    /// Only one side uses TLS. Never sent on the wire.
     case encryption
-    /// One of the two does not accept the other's certificate. Never on the wire.
+    /// One side rejected the other's certificate. Never sent on the wire.
     case certificate
 }
 
-/// Last frame on a connection that is closed on purpose. Raw values travel on the wire.
+/// The reason given in the last frame of a connection that is closed deliberately. The raw values are part of the wire format.
 package enum Goodbye: UInt8, Hashable, Sendable {
-    /// Not needed, or nothing comes over it any more.
+    /// The connection is not needed, or no longer receives anything.
     case idle
-    /// Both sides dialled; the connection that the lower id dialled survives.
+    /// Both sides dialled, and the connection opened by the lower ID survives.
     case duplicate
-    /// A newer connection took over from one that brought nothing.
+    /// A newer connection has replaced this unresponsive one.
     case replaced
-    /// The sender leaves the cluster and has announced `left`.
+    /// The sender is leaving the cluster and has announced `left`.
     case leaving
-    /// The other side broke a rule of the protocol.
+    /// The receiver violated the protocol.
     case protocolError
-    /// The other side's clock and this one's are too far apart. Versions before it take it for `idle`.
+    /// The two clocks are too far apart. Versions that do not know this value treat it as `idle`.
     case clockSkew
 }
 
-/// What the application, the placement and the logs get to hear. In order; the shell delivers them outside all locks.
+/// A membership change for the application, the placement and the logs. The transport delivers events in order, outside all locks.
 package enum MembershipEvent: Hashable, Sendable {
-    /// A member that was not in the table.
+    /// A member was added to the table.
     case joined(MemberRecord)
-    /// A member that was dead refuted the verdict with a higher incarnation.
+    /// A dead member refuted its death with a higher incarnation.
     case returned(MemberRecord)
     /// A present member changed its record (weight, metadata, address).
     case updated(MemberRecord)
-    /// Somebody suspects a member; it keeps its slots.
+    /// A member became suspect. It keeps its slots.
     case suspected(PeerID)
-    /// A suspect refuted.
+    /// A member refuted a suspicion.
     case refuted(PeerID)
-    /// Out of the placement; still answers and hands over.
+    /// A member was removed from the placement, but still responds during its handoff.
     case leaving(PeerID)
     case left(PeerID)
     case dead(PeerID, cause: DeathCause)
-    /// The digest of the table changed. At most one per input; whoever rebuilds the placement limits its own rate.
+    /// The table's digest changed. Emitted at most once per input. The code that rebuilds the placement does its own rate limiting.
     case placementChanged(digest: UInt64)
-    /// Others cannot dial the address we advertise. At most one event per 10 minutes.
+    /// Other peers cannot reach this peer's advertised address. Emitted at most once per 10 minutes.
     case addressUnreachable(PeerAddress)
-    /// Both members answer at one address: a proxy, or a record that is wrong. Both stay. At most one event per 10 minutes.
+    /// Two members respond at one address, because of a proxy or a wrong record. Both stay. Emitted at most once per 10 minutes.
     case addressConflict(PeerID, PeerID)
-    /// More than half of the members of a minute ago are suspect or dead here: we may be the one that is cut off.
+    /// More than half of the members of a minute ago are suspect or dead, so this peer may be the one that is partitioned.
     case isolated
-    /// An address answers, but is not of this cluster. At most one event per address and 10 minutes.
+    /// An address responds but does not belong to this cluster. Emitted at most once per 10 minutes for each address.
     case foreignPeer(PeerAddress, ForeignReason)
-    /// The clock of the peer at this address and ours are too far apart. At most one event per address and 10 minutes.
+    /// The clock of the peer at this address is too far from the local clock. Emitted at most once per 10 minutes for each address.
     case clockSkew(PeerAddress)
-    /// Another process has proved that it has our id or our origin tag, and it began before us: draw a new id, build a new machine and join
-    /// again. At most one event per 10 minutes.
+    /// A handshake proved that an older process has this peer's ID or origin tag. The caller must generate a new ID, create a new machine
+    /// and join again. Emitted at most once per 10 minutes.
     case duplicateIdentity
-    /// Somebody says that another process has our id or our origin tag, or that we left. At most one event per 10 minutes.
+    /// Gossip says that another process has this peer's ID or origin tag, or that this peer has left. Emitted at most once per 10 minutes.
     case duplicateSuspected
-    /// Somebody had declared us dead and we refuted. Others owned our slots meanwhile, so what the store holds may be outdated.
+    /// This peer was declared dead and has refuted it. Other peers owned its slots in the meantime, so its stored entries may be stale.
     case selfRefuted
 }
 
-/// For logs and counters; nothing depends on it.
+/// A diagnostic event for logs and metrics. No behaviour depends on it.
 package enum GossipTrace: Hashable, Sendable {
-    /// A record broke a rule and was not taken.
+    /// An invalid record was rejected.
     case recordRefused(PeerID, RecordProblem)
-    /// The low 32 bits of `id` are those of the present member `holder`; the record was not taken.
+    /// A record was rejected because the low 32 bits of `id` match those of the present member `holder`.
     case originTagTaken(id: PeerID, holder: PeerID)
-    /// The table holds `membersMax` members.
+    /// A member was not added because the table already has `membersMax` entries.
     case tableFull(PeerID)
-    /// A message named more than `membersMax` members and was dropped.
+    /// A message was dropped because it listed more than `membersMax` members.
     case messageTooLarge(from: PeerID, members: Int)
-    /// Discovery answered with more than `candidatesMax` addresses; the rest was dropped.
+    /// Discovery returned more than `candidatesMax` addresses, and this many were dropped.
     case candidatesDropped(Int)
-    /// `accuser` holds `accused` for dead, but it talks to us: the verdict was not applied.
+    /// Another peer reported the member as dead, but the member sent a frame recently, so it is being challenged first.
     case verdictChallenged(PeerID, by: PeerID)
-    /// This process stood still for so long; waits were extended.
+    /// This process was paused for this long, and its timeouts were extended.
     case stoodStill(Duration)
-    /// The member of the current probe did not answer within the period.
+    /// The probe target did not respond within the period.
     case probeFailed(PeerID)
-    /// The suspicion ended without a verdict: the member answered us.
+    /// A suspicion ended because the member responded to this peer.
     case suspicionLifted(PeerID)
-    /// A case about the member was opened, with what.
+    /// A crash vote on the member was opened.
     case caseOpened(PeerID)
-    /// We voted for its crash.
+    /// This peer voted that the member has crashed.
     case voted(PeerID)
-    /// The votes, by origin tags, that made the verdict.
+    /// A crash was confirmed by the votes of the peers with these origin tags.
     case crashProven(PeerID, by: [UInt32])
-    /// The member answered us, or somebody says that it did.
+    /// A crash vote ended without confirming a crash, because the member showed that it is alive or the vote timed out.
     case caseClosed(PeerID)
-    /// No room for one more open case.
+    /// A crash vote was not opened because `casesMax` are already open.
     case casesFull(PeerID)
 }
 
 extension GossipMachine {
-    /// One thing that happened. A call handles exactly one.
+    /// An event that the transport passes to the machine. Each call to `handle` takes exactly one.
     package enum Input: Hashable, Sendable {
-        /// `from` is the authenticated peer at the other end of the connection.
+        /// A message from a member. `from` is the authenticated peer at the other end of the connection.
         case message(GossipMessage, from: PeerID, on: ConnectionID)
         case connection(ConnectionID, Evidence)
-        /// A question of an observer (``GossipMachine/isObserversQuestion(_:)``). The machine knows nothing else of its connection.
+        /// A request from an observer (``GossipMachine/isObserversQuestion(_:)``). The machine does not track observers' connections.
         case observer(PeerID, GossipMessage, on: ConnectionID)
-        /// The clock of the peer at this address and this one's are too far apart: a frame of an open connection, or a connection that it dialled
-        /// and that was refused for it.
+        /// The peer at this address has a skewed clock, as seen in a frame on an open connection or in a rejected inbound handshake.
         case clockSkew(PeerAddress)
-        /// The answer to ``Effect/resolve``, of any order and with duplicates allowed. A failed or empty one keeps the last.
+        /// The result of ``Effect/resolve``, in any order and possibly with duplicates. An empty result keeps the previous addresses.
         case discovered([PeerAddress], failed: Bool)
-        /// As a failed answer; but the names are unknown to whoever keeps them, so that nobody may be there yet.
+        /// Like a failed lookup, except that the name server reports that the names do not exist, so there may be no other peers yet.
         case nameUnknown
         case command(Command)
-        /// The timer fired. One that came early, late or twice does no harm.
+        /// The timer fired. Early, late and duplicate ticks are harmless.
         case tick
     }
 
-    /// What the owner of the machine wants.
+    /// An instruction from the code that owns the machine.
     package enum Command: Hashable, Sendable {
-        /// Start discovery and dial members. Before it the machine only answers.
+        /// Starts discovery and dials members. Until then, the machine only responds to other peers.
         case join
-        /// Announce `leaving`: out of the placement, still answering.
+        /// Announces `leaving`, which removes this peer from the placement. It keeps responding.
         case leave
-        /// Leaving is finished: announce `left`, close every connection. Final.
+        /// Finishes leaving by announcing `left` and closing every connection. The machine cannot be restarted.
         case stopped
-        /// Nil keeps the value. Values that break ``MemberRecord/problem`` are refused with a trace.
+        /// Updates this peer's record. `nil` keeps a value. Values that cause a ``MemberRecord/problem`` are rejected with a trace.
         case update(metadata: [UInt8]?, weight: UInt16?)
-        /// Replace the advertised address, which was only a guess when the peer started.
+        /// Replaces the advertised address, which was only a guess when the peer started.
         case advertise(PeerAddress)
-        /// Compare tables with this member now (`notOwner`); at most once per 200 ms and member.
+        /// Starts a full sync with this member after a `notOwner` response. Limited to once per 200 ms for each member.
         case sync(with: PeerID)
-        /// A connection to this member is wanted: a call waits for it.
+        /// Connects to this member because a request is waiting for it.
         case connect(to: PeerID)
     }
 
-    /// What a dial or a connection came to. A dial gets exactly one of `established`, `refused`, `foreign`, `timedOut`; an open connection
-    /// ends with exactly one of `resetByPeer`, `closedByPeer`, `timedOut`, also after ``Effect/close(_:_:)`` (then any of them, ignored).
+    /// The outcome of a dial or connection. A dial gets exactly one of `established`, `refused`, `foreign` and `timedOut`. An open
+    /// connection ends with exactly one of `resetByPeer`, `closedByPeer` and `timedOut`, even after ``Effect/close(_:_:)``.
     package enum Evidence: Hashable, Sendable {
-        /// The handshake finished, ours or one of a connection that the shell accepted; the record is the authenticated peer's own. With our own
-        /// id: of another process.
+        /// An outbound or inbound handshake succeeded, with the remote peer's record. If it has this peer's ID, it is another process.
         case established(MemberRecord)
-        /// The dial was reset, or accepted and cut before the handshake ended.
+        /// The dial was reset, or was accepted and then closed before the handshake finished.
         case refused
-        /// The handshake answered no.
+        /// The handshake was rejected.
         case foreign(ForeignReason)
         case resetByPeer
-        /// Nil: without a goodbye. `protocolError`: also where it was we who said it.
+        /// The peer closed with this goodbye, or with none if `nil`. `protocolError` is also reported if this side sent it.
         case closedByPeer(Goodbye?)
-        /// Dial limit, user timeout, no route, or a local failure such as no descriptor.
+        /// The dial timeout or the TCP user timeout expired, there is no route, or a local error such as a lack of descriptors occurred.
         case timedOut
     }
 
-    /// What the shell must do, in this order.
+    /// An action for the transport to execute. Effects must be executed in order.
     package enum Effect: Hashable, Sendable {
-        /// Connect and shake hands within `limit`. `expecting` is who should answer; if another peer of this cluster does, report
-        /// `established` with that one's record all the same.
+        /// Connect and complete the handshake within `limit`. If a peer of this cluster other than `expecting` responds, still report
+        /// `established` with that peer's record.
         case dial(ConnectionID, PeerAddress, expecting: PeerID?, limit: Duration)
-        /// May be lost, delayed or repeated. `on` nil: any open connection, else the one that is dialled next.
+        /// Send a message, which may be lost, delayed or duplicated. If `on` is `nil`, use any open connection or the next one dialled.
         case send(GossipMessage, to: PeerID, on: ConnectionID?)
-        /// Flush what was sent, drain the requests in flight, then close with this goodbye.
+        /// Flush the pending messages, drain the requests in flight, and then close the connection with this goodbye.
         case close(ConnectionID, Goodbye)
-        /// Ask discovery; answer with ``Input/discovered(_:failed:)``.
+        /// Run discovery, and report the result with ``Input/discovered(_:failed:)``.
         case resolve
         case event(MembershipEvent)
         case trace(GossipTrace)

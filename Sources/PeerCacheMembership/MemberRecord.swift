@@ -1,33 +1,33 @@
 package import PeerCacheCore
 
-/// What a peer tells about itself. Nobody else issues a new incarnation of it.
+/// A peer's description of itself, which is spread by handshakes and gossip. Only the peer itself issues new incarnations.
 package struct MemberRecord: Hashable, Sendable {
     package var id: PeerID
-    /// Counter that only the owner raises: to refute a verdict or to change its record. Starts at 1.
+    /// A counter that starts at 1. Only the peer itself increments it, to refute a suspicion or death, or to change its record.
     package var incarnation: UInt32 = 1
-    /// As others dial it.
+    /// The address that other peers dial.
     package var address: PeerAddress
-    /// Pod or host name for people; never identifies. At most 64 bytes.
+    /// The pod or host name, for display only. At most 64 bytes.
     package var name = ""
-    /// Failure domain: copies go to distinct zones first. At most 64 bytes.
+    /// The failure domain. Replicas are placed in distinct zones where possible. At most 64 bytes.
     package var zone = ""
-    /// At most 64 bytes.
+    /// The name of the peer's region. At most 64 bytes.
     package var region = ""
-    /// 0...1,000; a peer of weight 0 holds no slots.
+    /// The peer's relative share of the slots, 0...1,000. A peer with weight 0 holds no slots.
     package var weight: UInt16 = 1
-    /// For the application, at most 512 bytes.
+    /// Application-defined data. At most 512 bytes.
     package var metadata: [UInt8] = []
-    /// Lowest and highest version spoken. The frames of 2 are those of 1; a peer of 2 also looks for what is kept under hashes of secret keys.
+    /// The range of supported protocol versions. Version 2 has the same frames as version 1, but also looks up secret keys by their hashes.
     package var versionLow: UInt16 = 1
     package var versionHigh = exactTags
-    /// The first such version.
+    /// The first protocol version that looks up secret keys by their hashes.
     package static let hashesSecretKeys: UInt16 = 2
     /// The first protocol version with 64-bit tags and the `removeTags` request.
     package static let exactTags: UInt16 = 3
-    /// HLC reading at which the owner last changed what the record says. A refutation keeps it: whoever holds a record of the same reading
-    /// knows all but the incarnation.
+    /// The HLC reading at which the peer last changed the record's contents. A refutation does not change it, so two records with the same
+    /// reading differ at most in their incarnation.
     package var hlc: UInt64 = 0
-    /// HLC reading at which the peer started under this id; 0: unknown.
+    /// The HLC reading at which the peer started with this ID, or 0 if unknown.
     package var started: UInt64 = 0
 
     package init(id: PeerID, address: PeerAddress) {
@@ -36,35 +36,35 @@ package struct MemberRecord: Hashable, Sendable {
     }
 }
 
-/// Status of a member in the table.
+/// The status of a member in the table.
 package enum MemberStatus: UInt8, Sendable, Hashable {
     case alive, suspect, leaving, left, dead
 
-    /// Whether the member holds slots: `alive` and `suspect` do.
+    /// Whether the member is part of the placement, and so can hold slots.
     package var isPlaced: Bool { self == .alive || self == .suspect }
 
-    /// Whether a process is believed to be there: `alive`, `suspect` and `leaving`. We keep a connection to it.
+    /// Whether the member's process is believed to be running, so that peers keep connections to it.
     package var isPresent: Bool { self != .left && self != .dead }
 }
 
 /// Why a member was declared dead.
 package enum DeathCause: UInt8, Sendable, Hashable {
-    /// It answered no probe, no relay, no fresh dial and no challenge.
+    /// The member did not respond to direct or indirect probes, new connections or challenges.
     case silent
-    /// A majority of its watchers saw its connections break and its port refuse.
+    /// A majority of the member's watchers saw its connections close and new ones being refused.
     case crashed
-    /// Its address answered as another peer of this cluster, and it answered no challenge.
+    /// Another peer of this cluster responded at the member's address, and the member did not respond to challenges.
     case replaced
 }
 
-/// An entry of the member table.
+/// An entry in the member table, which combines a peer's record with its status.
 package struct Member: Hashable, Sendable {
     package var record: MemberRecord
     package var status: MemberStatus
-    /// Set when `status` is `dead`, and only then.
+    /// The cause of death, which is set if and only if `status` is `dead`.
     package var cause: DeathCause?
-    /// HLC reading at which `dead` or `left` was issued, by whoever issued it; 0 for the other statuses. Travels with the entry, because
-    /// the departed are forgotten 24 h later, on every peer at the same full hour.
+    /// The HLC reading of the peer that issued `dead` or `left`, at that moment, or 0 for other statuses. It is sent with the entry, so
+    /// that all peers purge the member at the same full hour 24 hours later.
     package var since: UInt64
 
     package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {
@@ -76,9 +76,9 @@ package struct Member: Hashable, Sendable {
 }
 
 extension Collection<Member> {
-    /// Without those at whose address another one is alive: a process that starts anew has a new id. O(members).
+    /// The members, except those whose address now belongs to another live member, as happens after a restart with a new ID. O(members).
     package var withoutSuccessor: [Member] {
-        var taken: [PeerAddress: PeerID] = [:]  // looked up, never iterated
+        var taken: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
         for member in self where member.status == .alive { taken[member.record.address] = member.record.id }
         return filter { member in taken[member.record.address].map { $0 == member.record.id } ?? true }
     }

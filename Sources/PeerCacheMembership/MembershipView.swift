@@ -1,15 +1,15 @@
 package import PeerCacheCore
 
-/// The member table at one moment: an immutable value, cheap to copy.
+/// An immutable snapshot of the member table, from which the placement is built. It is cheap to copy.
 package struct MembershipView: Hashable, Sendable {
-    /// The peer whose view this is.
+    /// The peer that took the snapshot.
     package let me: PeerID
-    /// Every member of the table, this peer and the departed of the last 24 h included, in id order.
+    /// All members in ID order, including this peer and the members that departed in the last 24 hours.
     package let members: [Member]
-    /// Rises with each change of the table, of this peer's view alone: not comparable between peers.
+    /// A local counter that increases with each change to the table. It cannot be compared between peers.
     package let version: UInt64
-    /// 64 bits over (id, incarnation, status class) of every member: equal on peers with equal tables, in whatever order they learned. Names the
-    /// placement that is built from the table.
+    /// A 64-bit hash of every member's ID, incarnation and status class, which identifies the placement built from this table. Peers with
+    /// equal tables have equal digests, regardless of the order in which they received the updates.
     package let digest: UInt64
 
     package init(me: PeerID, members: [Member], version: UInt64, digest: UInt64) {
@@ -19,12 +19,12 @@ package struct MembershipView: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// The records the placement is built from, in id order: `alive` and `suspect` members of weight above 0. O(members).
+    /// The records that the placement is built from, in ID order: `alive` and `suspect` members with a weight above 0. O(members).
     package var placed: [MemberRecord] {
         members.compactMap { $0.status.isPlaced && $0.record.weight > 0 ? $0.record : nil }
     }
 
-    /// O(log members).
+    /// Looks up a member by binary search. O(log members).
     package func member(_ id: PeerID) -> Member? {
         let index = members.partitioningIndex { $0.record.id >= id }
         return index < members.count && members[index].record.id == id ? members[index] : nil
@@ -32,10 +32,10 @@ package struct MembershipView: Hashable, Sendable {
 }
 
 extension Member {
-    /// What the member adds to ``MembershipView/digest``: XXH3-64 over id (high, low), incarnation, class (0 placed, 1 leaving, 2 gone).
+    /// The member's term in ``MembershipView/digest``: XXH3-64 of its ID (high, low), incarnation and class (0 placed, 1 leaving, 2 gone).
     package var digestPart: UInt64 { hash(seed: 0) }
 
-    /// For a second sum, so that tables are compared by 128 bits.
+    /// The member's term in a second checksum, which lets a full sync compare tables by 128 bits.
     package var secondDigestPart: UInt64 { hash(seed: 0x9E37_79B9_7F4A_7C15) }
 
     private func hash(seed: UInt64) -> UInt64 {

@@ -1,20 +1,20 @@
 internal import PeerCacheCore
 
-/// The rule that a member record breaks.
+/// The reason why a member record is invalid.
 package enum RecordProblem: UInt8, Hashable, Sendable {
-    /// The id is zero, or the incarnation is.
+    /// The ID or the incarnation is zero.
     case identity
-    /// No port, or a host that is empty or longer than 255 bytes.
+    /// The port is zero, or the host is empty or longer than 255 bytes.
     case address
-    /// `name`, `zone` or `region` above 64 bytes.
+    /// `name`, `zone` or `region` is longer than 64 bytes.
     case label
-    /// Above 512 bytes.
+    /// The metadata is longer than 512 bytes.
     case metadata
-    /// Above 1,000.
+    /// The weight is above 1,000.
     case weight
     /// The lowest version is above the highest.
     case versions
-    /// Above 1 KiB when encoded.
+    /// The encoded record may exceed 1 KiB.
     case size
 }
 
@@ -24,12 +24,12 @@ extension MemberRecord {
     package static let weightMax: UInt16 = 1_000
     package static let encodedBytesMax = 1_024
 
-    /// An upper bound of the encoded size: 64 bytes for all numbers, tags and lengths, and the strings.
+    /// An upper bound of the encoded size. It allows 64 bytes for all numbers, tags and lengths, and adds the variable-length fields.
     package var encodedBytesBound: Int {
         64 + address.host.utf8.count + name.utf8.count + zone.utf8.count + region.utf8.count + metadata.count
     }
 
-    /// The first rule that the record breaks, or nil. Check before a record is set; the machine refuses others' records by the same rule.
+    /// The record's first problem, or `nil` if it is valid. Check it before setting a record, because other peers reject invalid records.
     package var problem: RecordProblem? {
         if id == .none || incarnation == 0 { return .identity }
         if address.port == 0 || address.host.isEmpty || address.host.utf8.count > 255 { return .address }

@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 
-/// The watchers of a member are the next ones in id order, so that a joiner or a death changes few of them.
+/// Chooses the watchers that vote on a member's crash. They follow it in ID order, so that a join or death changes few of them.
 enum WatchSets {
-    /// Members after X that are looked at: beyond, hosts and zones do not matter.
+    /// The number of following members that are considered when spreading watchers over hosts and zones.
     private static let window = 64
 
-    /// The watchers of the member at `index` of an id-ordered list, as indices, nearest first. At most `count`; fewer than `count` others
-    /// watch all together. No host and no zone gives more than half while others are within the window. O(window).
+    /// Returns the indices of up to `count` watchers of the member at `index` in an ID-ordered list, nearest first. In a small cluster, all
+    /// others are watchers. No host or zone supplies more than half, unless the window has too few alternatives. O(window).
     static func watchers(of index: Int, among members: [MemberRecord], count: Int) -> [Int] {
         let others = members.count - 1
         guard others > count else { return (1..<max(1, members.count)).map { (index + $0) % members.count } }
@@ -25,10 +25,10 @@ enum WatchSets {
 }
 
 extension GossipMachine {
-    /// Placed members in id order.
+    /// The records of the placed members, in ID order.
     private var placedRecords: [MemberRecord] { members.values.compactMap { $0.status.isPlaced ? $0.record : nil } }
 
-    /// Who may vote about the member, whether it is placed or not. O(members).
+    /// Returns the members that may vote on the crash of `peer`, which does not have to be placed. O(members).
     func watchers(of peer: PeerID) -> [PeerID] {
         guard let subject = members[peer] else { return [] }
         var records = placedRecords
@@ -37,7 +37,7 @@ extension GossipMachine {
         return WatchSets.watchers(of: index, among: records, count: configuration.watchers).map { records[$0].id }
     }
 
-    /// The members that this peer watches: only the nearest before it can have it among their watchers. O(members).
+    /// Returns the members that this peer watches. Only its nearest predecessors in ID order need to be checked. O(members).
     func watchedByMe() -> [PeerID] {
         let records = placedRecords
         guard let mine = records.firstIndex(where: { $0.id >= me.id }), records[mine].id == me.id else { return [] }
@@ -51,14 +51,14 @@ extension GossipMachine {
         return watched
     }
 
-    /// Whether a connection to the member is kept although nothing is to be sent.
+    /// Whether to stay connected to the member even when there is nothing to send.
     func keepsConnection(to peer: PeerID) -> Bool {
         if configuration.isObserver { return false }
         if members.count - departedCount <= configuration.fullMeshMax { return true }
         return watched.contains(peer) || watchingMe.contains(peer)
     }
 
-    /// Above `fullMeshMax` members: whom we watch and who watches us, computed again after a change, once per period. O(members).
+    /// Recomputes `watched` and `watchingMe` if the table changed and is larger than `fullMeshMax`. Called once per period. O(members).
     mutating func refreshWatched() {
         guard members.count - departedCount > configuration.fullMeshMax, version != watchedVersion else { return }
         watchedVersion = version

@@ -1,27 +1,27 @@
 internal import PeerCacheCore
 
-/// Wakes whoever waits for something that another part of the peer brings about: a connection, a placement, a slot that has been gathered.
+/// Lets tasks wait for a condition that another part of the peer makes true, such as a new connection or a completed slot transfer.
 ///
-/// Whoever changes such a thing calls ``notify()`` afterwards; the waiting tasks then look whether it is what they wait for. One signal for all
-/// changes is enough, as they are rare and there is somebody who waits only while members come and go.
+/// Code that changes such state calls ``notify()`` afterwards, and each waiting task then checks its own condition. One signal for all
+/// changes is enough, because they are rare and tasks wait only while the membership is changing.
 package final class ChangeSignal: Sendable {
     private struct Waiter {
-        /// Nil: it is looking.
+        /// `nil` while the task is checking its condition.
         var continuation: UnsafeContinuation<Void, Never>?
-        /// Something has changed since it began to look.
+        /// Whether a change was signalled since the task last started to check its condition.
         var hasNews = false
-        /// Its time is over, or its task was cancelled.
+        /// Whether the deadline has passed or the task was cancelled.
         var isOver = false
     }
     private struct State {
-        var waiters: [UInt64: Waiter] = [:]  // the order in which they are woken does not matter
+        var waiters: [UInt64: Waiter] = [:]  // The wake-up order does not matter.
         var next: UInt64 = 0
     }
     private let state = Lock(State())
 
     package init() {}
 
-    /// Something has changed. Call it after the change, when others can see it. O(waiting tasks), nearly always none.
+    /// Wakes all waiting tasks. Call it after the change is visible to other threads. O(waiting tasks), and there are rarely any.
     package func notify() {
         let woken = state.withLock { state in
             var woken: [UnsafeContinuation<Void, Never>] = []
@@ -35,16 +35,16 @@ package final class ChangeSignal: Sendable {
         for continuation in woken { continuation.resume() }
     }
 
-    /// Waits until the condition holds. It is evaluated at once and after each change.
-    /// - Parameter deadlineNanoseconds: in monotonic time.
-    /// - Returns: false when the deadline passed, or the task was cancelled, before the condition held.
+    /// Waits until the condition holds. It is evaluated immediately and after each change.
+    /// - Parameter deadlineNanoseconds: The deadline, in monotonic time.
+    /// - Returns: `false` if the deadline passed or the task was cancelled before the condition held.
     @discardableResult
     package func wait(until deadlineNanoseconds: Int64 = .max, for condition: () -> Bool) async -> Bool {
         if condition() { return true }
         guard ClusterClock.monotonicNanoseconds < deadlineNanoseconds else { return false }
         let id = state.withLock { state in
             state.next += 1
-            state.waiters[state.next] = Waiter(hasNews: true)  // what changed before it was entered
+            state.waiters[state.next] = Waiter(hasNews: true)  // Covers changes made before the waiter was registered.
             return state.next
         }
         let timer = deadlineNanoseconds == .max ? nil : Task { await self.end(id, at: deadlineNanoseconds) }
@@ -60,7 +60,7 @@ package final class ChangeSignal: Sendable {
         }
     }
 
-    /// False: the time is over.
+    /// Waits for the next change. Returns `false` if the deadline has passed or the task was cancelled.
     private func nextChange(_ id: UInt64) async -> Bool {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
             let mustWait = state.withLock { state in

@@ -9,30 +9,30 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// What a test does with the time of a peer.
+/// Lets a test control a peer's clock.
 package struct PlayedTime: Sendable {
-    /// Nanoseconds by which the test has moved it, rising.
+    /// Returns the nanoseconds by which the test has advanced the clock. The value must not decrease.
     package var moved: @Sendable () -> Int64
-    /// It does not go on by itself. Only for a peer that is alone: others tell by the time who came first.
+    /// Whether only the test advances the clock. Use this only for a single peer, because peers use the time to tell which started first.
     package var standsStill: Bool
 
     package init(standsStill: Bool, moved: @escaping @Sendable () -> Int64) { (self.moved, self.standsStill) = (moved, standsStill) }
 }
 
-/// This peer's ``ClusterTime``, and the system's clocks. The only place that reads time.
+/// Provides thread-safe access to this peer's ``ClusterTime`` and to the system's clocks. All other code reads the time through it.
 package final class ClusterClock: Sendable {
     private let time: Lock<ClusterTime>
-    /// Of `time`, to be read without the lock.
+    /// A copy of `time.offset` that can be read without the lock.
     private let offset: Atomic<Int64>
     private let wall: @Sendable () -> UInt64
     private let suspended = Atomic<Int64>(suspendedNow)
-    /// Nil: it is the system's.
+    /// The test clock, or `nil` to use the system's clock.
     private let played: PlayedTime?
 
     /// - Parameters:
-    ///   - wall: this machine's wall clock, in milliseconds since 1970. Read at the start, and when another peer's clock contradicts.
-    ///   - ageMilliseconds: for how long this peer has run; for tests.
-    ///   - played: for tests: what entries live by, and loads. All that is between peers goes by the system's clock.
+    ///   - wall: The host's wall clock, in milliseconds since 1970. It is read at startup and when another peer's clock disagrees.
+    ///   - ageMilliseconds: The peer's initial uptime, for tests.
+    ///   - played: A test clock for entry expiry and loads. Timeouts between peers still use the system's clock.
     package init(
         wall: @escaping @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds }, ageMilliseconds: Int64 = 0, played: PlayedTime? = nil
     ) {
@@ -44,20 +44,20 @@ package final class ClusterClock: Sendable {
         self.time = Lock(time)
     }
 
-    /// Monotonic time and the hybrid clock's reading. One lock.
+    /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
     package func now() -> Instant {
         let now = Self.monotonicNanoseconds, counted = Self.counted(now, played)
         return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: counted) })
     }
 
-    /// As ``now()`` for the time limits of loads, which a test can bring to their end.
+    /// Like ``now()``, but the monotonic time follows the test clock too, so that tests can trigger load timeouts.
     package func nowForLoads() -> Instant {
         var now = now()
         if let played { now.nanoseconds &+= played.moved() }
         return now
     }
 
-    /// The monotonic time that ``time`` counts.
+    /// Returns the monotonic time that drives ``time``, adjusted by the test clock if there is one.
     private static func counted(_ now: Int64, _ played: PlayedTime?) -> Int64 {
         guard let played else { return now }
         return played.standsStill ? played.moved() : now &+ played.moved()
@@ -65,23 +65,23 @@ package final class ClusterClock: Sendable {
 
     private var counted: Int64 { Self.counted(Self.monotonicNanoseconds, played) }
 
-    /// The hybrid clock's reading: milliseconds since 1970 and a counter.
+    /// Returns the hybrid clock's reading, which consists of milliseconds since 1970 and a counter.
     package func reading() -> UInt64 { now().hlc }
 
-    /// The stores' time.
+    /// Returns the current time in the unit that the stores use.
     package func tick() -> Tick { Tick(milliseconds: reading() >> 16) }
 
-    /// A clock value above every earlier one of this peer, and above `clock`.
+    /// Returns a clock value that is greater than `clock` and than every value this peer has issued before.
     package func mint(above clock: UInt64) -> UInt64 { time.withLock { $0.mint(above: clock, at: counted) } }
 
-    /// As ``mint(above:)``, but nil when the value would be later than `limitMilliseconds`. If the thread is stopped after that check, its value is
-    /// still within the limit.
+    /// Like ``mint(above:)``, but returns `nil` if the value is later than `limitMilliseconds`. The value itself is checked, so it stays
+    /// within the limit even if the thread is paused afterwards.
     package func mint(above clock: UInt64, until limitMilliseconds: UInt64) -> UInt64? {
         let minted = mint(above: clock)
         return minted >> 16 > limitMilliseconds ? nil : minted
     }
 
-    /// Whether a stamp may be believed: it is not too far ahead.
+    /// Whether a stamp is plausible, meaning that it is not too far in the future.
     package func accepts(_ stamp: Stamp) -> Bool {
         let now = UInt64(max(0, counted / 1_000_000 &+ offset.load(ordering: .relaxed)))
         return HybridLogicalClock.isAcceptable(
@@ -90,33 +90,33 @@ package final class ClusterClock: Sendable {
 
     // MARK: Other peers
 
-    /// What this peer's time counts against another one: ``ClusterTime/weight(members:at:)``.
+    /// Returns the weight of this peer's clock in a disagreement with another peer. See ``ClusterTime/weight(members:at:)``.
     package func weight(members: Int) -> Int { time.withLock { $0.weight(members: members, at: counted) } }
 
-    /// Compares this peer's time with another one's hello: ``ClusterTime/meet(_:_:weight:members:delay:at:wall:)``.
+    /// Compares the local time with the time in another peer's hello. See ``ClusterTime/meet(_:_:weight:members:delay:at:wall:)``.
     package func meet(_ peer: PeerID, _ reading: UInt64, weight: Int, members: Int, delay: UInt64) -> ClusterTime.Verdict {
         _ = noteSuspension()
         return change { $0.meet(peer, reading, weight: weight, members: members, delay: delay, at: counted, wall: wall) }
     }
 
-    /// Takes in the reading of a frame; false when it is too far ahead.
+    /// Merges the clock reading of a received frame. Returns `false` if the reading is too far ahead.
     package func hear(_ reading: UInt64) -> Bool {
         func isHeard() -> Bool { change { $0.hear(reading, at: counted) } }
         return isHeard() || noteSuspension() && isHeard()
     }
 
-    /// Goes on with the time that this peer gave way to: ``ClusterTime/startOver(at:)``.
+    /// Adopts the cluster's time after this peer's clock lost a comparison. See ``ClusterTime/startOver(at:)``.
     package func startOver() -> Bool { change { $0.startOver(at: counted) } }
 
-    /// Nanoseconds for which the machine has been suspended, as far as ``noteSuspension()`` has seen.
+    /// The total nanoseconds for which the host has been suspended, as last observed by ``noteSuspension()``.
     package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
 
-    /// Goes on as if the machine had not been suspended: Linux stops the monotonic clock meanwhile. Called ten times a second.
-    /// - Returns: whether it was, since the last call.
+    /// Advances the clock by any time that the host was suspended, during which Linux stops the monotonic clock. Called ten times a second.
+    /// - Returns: Whether the host was suspended since the last call.
     package func noteSuspension() -> Bool {
         if played?.standsStill == true { return false }
         let now = Self.suspendedNow, before = suspended.load(ordering: .relaxed)
-        // Two clocks are not read at the same moment: only what is more than that was a suspension.
+        // The two system clocks are not read atomically, so a small difference does not count as a suspension.
         guard now &- before > 50_000_000, suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged else {
             return false
         }
@@ -142,15 +142,14 @@ package final class ClusterClock: Sendable {
         #endif
     }
 
-    /// Monotonic nanoseconds.
     package static var monotonicNanoseconds: Int64 { read(CLOCK_MONOTONIC) }
 
-    /// Processor time of this process, in user and system mode.
+    /// The CPU time of this process, in user and system mode.
     package static var processNanoseconds: Int64 { read(CLOCK_PROCESS_CPUTIME_ID) }
 
     package static var monotonicMilliseconds: UInt64 { UInt64(max(0, monotonicNanoseconds / 1_000_000)) }
 
-    /// As ``monotonicMilliseconds``, for a few nanoseconds, and late by a timer tick of the system (1 to 10 ms) as a rule; there is no bound.
+    /// Like ``monotonicMilliseconds``, but takes only nanoseconds. It usually lags by a kernel tick (1 to 10 ms), but can lag by more.
     package static var coarseMilliseconds: UInt64 {
         #if os(Linux)
         UInt64(max(0, read(CLOCK_MONOTONIC_COARSE) / 1_000_000))
@@ -159,10 +158,10 @@ package final class ClusterClock: Sendable {
         #endif
     }
 
-    /// Time until the next tenth of a second. All periodic work of a peer is done at these moments, so that an idle one wakes once for all of it.
+    /// The time until the next tenth of a second. All periodic work is aligned to these ticks, so that an idle peer wakes only once for it.
     package static var untilNextTick: Duration { .nanoseconds(100_000_000 - monotonicNanoseconds % 100_000_000) }
 
-    /// Milliseconds since 1970. It may be set at any time: nothing is timed by it.
+    /// The milliseconds since 1970. The wall clock can jump at any time, so do not use it for timeouts.
     package static var wallMilliseconds: UInt64 { UInt64(max(0, read(CLOCK_REALTIME) / 1_000_000)) }
 
     /// Suspends the task, on the simulated clock if there is one. Use this instead of `Task.sleep`, which tests cannot fast-forward.

@@ -1,4 +1,4 @@
-/// Metadata keys of every log line, so that names are never misspelt.
+/// The metadata keys for log messages, defined in one place so that they are spelled consistently.
 package enum LogKey: String, Sendable {
     case cluster = "peercache.cluster"
     case peer = "peercache.peer"

@@ -14,13 +14,13 @@ internal import Darwin
 #endif
 
 extension BindError {
-    /// Another socket has the port.
+    /// Whether another socket is bound to the port.
     fileprivate var isInUse: Bool { (underlying as? IOError)?.errnoCode == EADDRINUSE }
 }
 
-/// Listening, dialling, and what channels report.
+/// Listening for and dialling connections.
 extension PeerTransport {
-    /// At the first of the ports that is free.
+    /// Binds to the first free port in the configured range.
     func bind() async throws -> any Channel {
         let first = configuration.bind.port, last = first.addingReportingOverflow(configuration.morePorts).partialValue
         for port in stride(from: first, to: last, by: 1) {
@@ -65,15 +65,15 @@ extension PeerTransport {
         }
     }
 
-    /// Small, as gossip cannot overtake what has been written to the channel.
+    /// The write buffer is kept small, because gossip cannot overtake data that has been written to the channel.
     static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 * 1024, high: 128 * 1024)
-    /// The same for unsent bytes in the kernel, by default megabytes.
+    /// The limit on unsent bytes in the kernel, which is small for the same reason. The default is several megabytes.
     private static let unsentBytesMax: ChannelOptions.Types.SocketOption.Value = 128 * 1024
 
-    /// Milliseconds until the kernel ends a connection whose bytes are not acknowledged; by default a quarter of an hour.
+    /// The milliseconds after which the kernel closes a connection with unacknowledged data. The default is about 15 minutes.
     private static let unansweredMax: ChannelOptions.Types.SocketOption.Value = 10_000
 
-    /// Where the system lacks an option, gossip is slower or a cut link is noticed later.
+    /// Sets the socket options. If the system lacks one, gossip is delayed more or a broken link is detected later.
     private static func setLimits(_ channel: any Channel) {
         channel.closeOnExec()
         #if canImport(Darwin)
@@ -91,7 +91,7 @@ extension PeerTransport {
         if isCutOff(from: address) { return report(id, .refused) }
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
         state.withLock { $0.hellos[id] = OwnHello(bytes: handshake.hello) }
-        // Connecting alone has the limit; a handshake of two more round trips over a long way may take longer than the shortest one.
+        // `limit` may be too short for the two extra round trips of a handshake over a slow link, so allow at least a second overall.
         let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
         connect(to: address, within: limit) { channel in
             channel.eventLoop.makeCompletedFuture {
@@ -103,7 +103,7 @@ extension PeerTransport {
             }
         }.whenFailure { error in
             _ = self.noteShortage(error)
-            // The handler saw no open channel, so it reports nothing.
+            // Report the failure here, because the channel never became active and its handler will not.
             let evidence = Evidence(error)
             self.report(id, evidence == .resetByPeer ? .refused : evidence)
         }
@@ -119,12 +119,12 @@ extension PeerTransport {
             .channelOption(.maxMessagesPerRead, value: 4)
             .connectTimeout(.nanoseconds(limit.nanosecondsSaturating))
             .channelInitializer(initializer)
-        // Given a host, even an IP address, NIO waits for the system's resolver, behind other look-ups.
+        // NIO resolves any host string, even an IP address, which could queue behind slow lookups.
         let ip = try? SocketAddress(ipAddress: address.host, port: Int(address.port))
         return ip.map(bootstrap.connect(to:)) ?? bootstrap.connect(host: address.host, port: Int(address.port))
     }
 
-    /// Warns when the system has nothing left for a further connection, once a minute at most. False: the error is another one.
+    /// Returns whether the error is a resource shortage that prevents new connections, and if so logs a warning at most once a minute.
     private func noteShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
         let now = ClusterClock.monotonicNanoseconds
@@ -143,7 +143,7 @@ extension PeerTransport {
         membership?.handle(.connection(id, evidence))
     }
 
-    /// Counts a channel that was accepted; nil: there are too many.
+    /// Registers an accepted channel and returns its ID, or `nil` if there are too many or the transport has stopped.
     private func admit(_ channel: any Channel) -> ConnectionID? {
         guard let (id, displaced) = admission.begin(channel) else {
             countsState.withLock { $0.handshakesRefused += 1 }
@@ -175,13 +175,13 @@ extension PeerTransport {
     }
 }
 
-/// What the handlers of channels tell and ask, on their event loops.
+/// The methods that channel handlers call on their event loops.
 extension PeerTransport {
     var limits: ConnectionLimits { configuration.limits }
-    /// Channels encrypt what is written to them.
+    /// Whether the channel pipelines encrypt their traffic with TLS.
     var usesTLS: Bool { configuration.tls != nil }
 
-    /// With the newest record of this peer: a refutation raises its incarnation.
+    /// The hello frame to send. It uses this peer's latest record, because refutations change the incarnation.
     var localHello: WireHello {
         let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
         var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
@@ -190,10 +190,10 @@ extension PeerTransport {
         return current
     }
 
-    /// A listener may do an X25519 agreement now with somebody at this IP address.
+    /// Whether the rate limit allows the listener to perform an X25519 agreement with a client at this IP address.
     func mayAgree(with host: String) -> Bool { admission.mayAgree(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds) }
 
-    /// A listener answers this hello.
+    /// Records that the listener is answering this hello, so that a dial that reached this process itself can be detected.
     func answering(_ hello: [UInt8]) {
         state.withLock { state in
             guard let own = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
@@ -201,12 +201,12 @@ extension PeerTransport {
         }
     }
 
-    /// Whether our own listener has received the hello of this dial. A copy of this process has the same id, but other random bytes in its hellos.
+    /// Whether this process's listener received the dial's hello. A clone has the same ID, but its hellos have different nonces.
     func hasMetItself(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
         peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.isHeard ?? false }
     }
 
-    /// Counts an observer, until its connection has ended; false: there are too many.
+    /// Counts an observer until its connection closes. Returns `false` if there are already too many.
     func admitObserver() -> Bool {
         state.withLock { state in
             guard state.observers < configuration.observersMax else { return false }
@@ -234,27 +234,27 @@ extension PeerTransport {
         membership.handle(input) { connection.gossipHandled() }
     }
 
-    /// The other end takes no further calls on this connection.
+    /// Stops using a connection for new requests because it is closing.
     func ending(_ connection: PeerConnection) { directory.retire(connection.id) }
 
-    /// The channel is gone. `connection` is nil when it was never established.
+    /// Handles a closed channel. `connection` is `nil` if it was never established.
     func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Evidence) {
         if let connection { directory.remove(connection) }
         if connection?.role == .observer { return state.withLock { $0.observers -= 1 } }
         if connection != nil || !GossipMachine.isInbound(id) { report(id, evidence) }
     }
 
-    /// The clock of the peer at this address and this one's are too far apart.
+    /// Reports that the clock of the peer at this address is too far from the local clock.
     func clockSkewed(_ address: PeerAddress) { membership?.handle(.clockSkew(address)) }
 
-    /// Compares the times of the two peers.
+    /// Compares the peer's clock with the local one, and requests a restart if this peer has to adopt the other's time.
     func meet(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.Verdict {
         let verdict = clock.meet(hello.record.id, reading, weight: hello.clockWeight, members: membersHeard, delay: delay)
         if verdict == .startsOver { timeLossesContinuation.yield() }
         return verdict
     }
 
-    /// Peers with this one's time: those heard lately on an open connection, and itself. 0 for an observer, whose time nobody shall follow.
+    /// The number of peers that share this peer's time: itself and those it heard from recently. 0 for observers, so that none follow them.
     private var membersHeard: Int {
         if isObserver { return 0 }
         let since = ClusterClock.monotonicNanoseconds - ClusterTime.heardNanoseconds

@@ -24,7 +24,7 @@ extension PeerTransport {
             } catch {
                 if Task.isCancelled { return }
                 let resolution = error as? AddressResolutionError, found = resolution?.found ?? []
-                // The first time of several in a row.
+                // Only the first of several consecutive failures is a warning.
                 configuration.logger.log(
                     level: hasFailed ? .debug : .warning,
                     found.isEmpty ? "`discovery` found no addresses" : "`discovery` did not find all addresses",
@@ -36,7 +36,7 @@ extension PeerTransport {
         }
     }
 
-    /// Cancels what takes too long, and does not wait for it: the application's discovery may ignore that.
+    /// Runs `body` with a timeout. It does not wait for a cancelled `body`, because the application's discovery may ignore cancellation.
     private func withDeadline<Output: Sendable>(
         _ limit: Duration, _ body: @escaping @Sendable () async throws -> Output
     ) async throws -> Output {
@@ -52,7 +52,7 @@ extension PeerTransport {
             work.cancel()
             timer.cancel()
         }
-        // Nil also when this task is cancelled.
+        // The stream also ends without a result if this task is cancelled.
         for await result in results { return try result.get() }
         throw CancellationError()
     }

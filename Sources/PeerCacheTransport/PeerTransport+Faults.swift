@@ -2,9 +2,9 @@ internal import NIOCore
 package import PeerCacheCore
 internal import PeerCacheMembership
 
-/// What tests do to a living peer.
+/// Fault injection for tests.
 extension PeerTransport {
-    /// As if the process had been killed: its connections end without a word, and its port refuses. ``stop(isLeaving:)`` does the rest.
+    /// Simulates a killed process by closing the listener and all connections without a goodbye. Call ``stop(isLeaving:)`` to clean up.
     package func die() {
         let (listener, children) = state.withLock { state in
             state.isStopped = true
@@ -14,7 +14,7 @@ extension PeerTransport {
         for channel in children { channel.close(promise: nil) }
     }
 
-    /// As if a firewall refused all that goes to these addresses, from now on. Do the same at the peers that are there. Empty: there is none.
+    /// Simulates a firewall that refuses connections to these addresses. Call it on both sides of the partition. An empty set heals it.
     package func cutOff(from addresses: Set<PeerAddress>) {
         state.withLock { $0.cutOff = addresses }
         for connection in directory.everyConnection { endIfCutOff(connection) }
@@ -22,7 +22,7 @@ extension PeerTransport {
 
     func isCutOff(from address: PeerAddress) -> Bool { state.withLock { $0.cutOff.contains(address) } }
 
-    /// A dial may have been under way when the network was divided.
+    /// Closes the connection if it crosses the partition, which can happen if it was being dialled when the partition started.
     func endIfCutOff(_ connection: PeerConnection) {
         if isCutOff(from: connection.record.address) { connection.channel.close(promise: nil) }
     }

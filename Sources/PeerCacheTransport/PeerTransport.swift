@@ -1,46 +1,49 @@
+// PeerCacheTransport implements the networking between peers on SwiftNIO. `PeerTransport` listens, dials and drives the membership
+// protocol. Each channel performs the handshake, optionally inside TLS, and becomes a `PeerConnection` that carries requests and gossip.
+// Higher layers find connections in the `ConnectionDirectory` and serve requests through a `PeerRequestHandler`.
 internal import Logging
 internal import NIOCore
 package import PeerCacheCore
 package import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// The address to listen at is taken or not ours.
+/// An error thrown if the listen address is in use or does not belong to this host.
 package struct BindError: Error, Sendable {
     package let address: PeerAddress
     package let underlying: any Error
 }
 
-/// The event loops that a transport was given have been shut down.
+/// An error thrown if a transport is started on event loops that have been shut down.
 package struct EventLoopsEnded: Error, Sendable, CustomStringConvertible {
     package var description: String { "eventLoopGroup has been shut down; shut it down only after the peer has stopped" }
 }
 
-/// Everything between this peer and the others: the listener, the connections, the handshakes, and the member list over them.
+/// Manages all communication with other peers: the listener, the handshakes, the connections and the membership protocol.
 ///
-/// Lifetime: ``start()``, then ``run()`` until it is cancelled, then ``stop()``. ``leave()`` before `stop` makes it a graceful departure.
+/// Call ``start()``, then ``run()`` until it is cancelled, and then ``stop()``. For a graceful departure, call ``leave()`` before `stop`.
 package final class PeerTransport: Sendable {
     let configuration: TransportConfiguration
     package let clock: ClusterClock
     package let directory: ConnectionDirectory
     let requestHandler: any PeerRequestHandler
 
-    /// Member lists, newest only: the placement is built from the last one.
+    /// The stream of member lists. Only the newest is buffered, because the placement is built from the latest one.
     package let views: AsyncStream<MembershipView>
     private let viewsContinuation: AsyncStream<MembershipView>.Continuation
     private let onEvent: EventHandler
     let onEvidence: EvidenceHandler
     let resolutions: AsyncStream<Void>
     private let resolutionsContinuation: AsyncStream<Void>.Continuation
-    /// This peer's time gave way to the cluster's, which is behind: it has to stop, call ``ClusterClock/startOver()``, and begin anew, empty and
-    /// with another id.
+    /// Yields when this peer must adopt the cluster's time, which is behind its own. The peer must then stop, call
+    /// ``ClusterClock/startOver()``, and restart with no data and a new ID.
     package let timeLosses: AsyncStream<Void>
     let timeLossesContinuation: AsyncStream<Void>.Continuation
 
-    /// Hears of every event, in order, on the event loop of the membership, with no lock held: it must not wait. The second argument gives the
-    /// member list after the event.
+    /// Receives every membership event in order, on the membership's event loop and with no lock held. It must not block. The second
+    /// argument returns the member list after the event.
     package typealias EventHandler = @Sendable (MembershipEvent, _ view: () -> MembershipView?) -> Void
 
-    /// Hears what the membership is told of a dial or a connection. For tests.
+    /// Receives the outcome of each dial and connection as it is reported to the membership protocol. Used by tests.
     package typealias EvidenceHandler = @Sendable (ConnectionID, GossipMachine.Evidence) -> Void
 
     struct State {
@@ -48,11 +51,11 @@ package final class PeerTransport: Sendable {
         var listener: (any Channel)?
         var children: [ObjectIdentifier: any Channel] = [:]
         var hello: WireHello?
-        /// Of the dials in flight.
+        /// The hellos of the dials in flight.
         var hellos: [ConnectionID: OwnHello] = [:]
-        /// Connections of observers.
+        /// The number of observer connections.
         var observers = 0
-        /// When it was last logged that no further connection can be opened, in monotonic nanoseconds.
+        /// When the last warning about being unable to open connections was logged, in monotonic nanoseconds.
         var shortageNotedAt: Int64?
         /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
         var descriptorWarningAt: Int64?
@@ -64,10 +67,10 @@ package final class PeerTransport: Sendable {
         var cutOff: Set<PeerAddress> = []
         var isStopped = false
     }
-    /// What one of our dials said first.
+    /// The hello of an outbound dial, which is kept to detect dials that reach this process itself.
     struct OwnHello {
         var bytes: [UInt8]
-        /// Our own listener has heard it.
+        /// Whether this process's own listener has received the hello.
         var isHeard = false
     }
     let state = Lock(State())
@@ -93,13 +96,13 @@ package final class PeerTransport: Sendable {
 
     package var counts: TransportCounts { countsState.withLock { $0 } }
 
-    /// The member list now, or nil before ``start()``.
+    /// The current member list, or `nil` before ``start()``.
     package var view: MembershipView? { state.withLock { $0.membership }?.view }
 
-    /// 0: healthy; up to 7: this peer has missed answers lately, so it gives others more time.
+    /// The local health score, from 0 (healthy) to 7. It rises when this peer misses responses, which extends its timeouts.
     package var healthScore: Int { state.withLock { $0.membership }?.healthScore ?? 0 }
 
-    /// Why a peer that knows no other should not take itself for the only one yet; nil: it knows others, or may do so.
+    /// The reason why this peer should not yet assume that it is alone, or `nil` if it knows other members or may assume so.
     package var solitude: Solitude? { configuration.discovery == nil ? nil : state.withLock { $0.membership }?.solitude }
 
     /// Whether this peer may not have found its cluster yet.
@@ -107,13 +110,13 @@ package final class PeerTransport: Sendable {
 
     // MARK: Lifetime
 
-    /// Listens, and joins the cluster in the background.
-    /// - Throws: ``BindError``, or what makes the event loops or the membership settings impossible.
-    /// - Returns: the address that other peers dial; nobody dials an observer, which does not listen.
+    /// Starts listening, and joins the cluster in the background.
+    /// - Throws: ``BindError``, or another error if the event loops have been shut down or this peer's record is invalid.
+    /// - Returns: The address that other peers dial. An observer does not listen, so its address is a placeholder.
     package func start() async throws -> PeerAddress {
         guard await configuration.group.next().perform({}) else { throw EventLoopsEnded() }
         let listener = isObserver ? nil : try await bind()
-        // The wire wants an address of everybody; an observer's is not looked at.
+        // The wire format requires an address, but an observer's is never used.
         var address = PeerAddress(host: configuration.bind.host, port: 1)
         if let listener { address = await advertisedAddress(listeningAt: listener.localAddress) }
         var record = configuration.record
@@ -131,34 +134,34 @@ package final class PeerTransport: Sendable {
             state.listener = listener
             state.hello = WireHello(record: record, settings: configuration.settings)
         }
-        // Only now may connections find a member list.
+        // Accept connections only now that the membership exists.
         try await listener?.setOption(.autoRead, value: true).get()
-        // Whoever asks from now on learns whether it searches.
+        // Wait for the join, so that `isSearching` is accurate once this method returns.
         await membership.join()
         return address
     }
 
-    /// Tells the others that this peer goes: they stop placing slots here, and it still answers.
+    /// Announces that this peer is leaving. Other peers remove it from the placement, but it keeps responding.
     package func leave() { membership?.handle(.command(.leave)) }
 
-    /// Says goodbye and closes everything. Calls in flight end with `.closed`.
-    /// - Parameter isLeaving: tells the others that this peer has left, for good. Otherwise they only see these connections end.
+    /// Sends goodbyes and closes the listener and all connections. Requests in flight fail with `.closed`.
+    /// - Parameter isLeaving: Whether to announce that this peer has left permanently. Otherwise, peers only see its connections close.
     package func stop(isLeaving: Bool = true) async {
         let membership = membership
-        // Its last messages are queued by then, and the connections send them before they close.
+        // This queues the membership's final messages, which the connections send before they close.
         let hasLoops = await membership?.finish(isLeaving: isLeaving) ?? true
         let (listener, children) = state.withLock { state in
             state.isStopped = true
             return (state.listener, state.children.values.map { $0 })
         }
-        // Event loops that were shut down have closed their channels, and answer nothing more.
+        // Event loops that were shut down have already closed their channels, and would never complete this close.
         if hasLoops { try? await listener?.close() }
         for connection in directory.takeAll() { connection.close(isLeaving ? .leaving : .idle) }
         let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
-        // In a task of its own: that of the caller may have been cancelled, and would not wait.
+        // Wait in a new task, because the caller's task may be cancelled and would then return immediately.
         await Task { _ = await directory.changes.wait(until: deadline) { state.withLock { $0.children.isEmpty } } }.value
         for channel in children { channel.close(promise: nil) }
-        // The shell holds the transport: without this, what ran would never be freed.
+        // Break the retain cycle between the transport and the membership.
         state.withLock { ($0.membership, $0.listener, $0.children) = (nil, nil, [:]) }
         viewsContinuation.finish()
         resolutionsContinuation.finish()
@@ -167,16 +170,16 @@ package final class PeerTransport: Sendable {
 
     var isObserver: Bool { configuration.handshake.role == .observer }
 
-    /// Dials a member for a call that waits. Only observers need this: peers keep a connection to each member.
+    /// Dials a member for a waiting request. Only observers need this, because members stay connected to each other.
     package func connect(to peer: PeerID) { if isObserver { membership?.handle(.command(.connect(to: peer))) } }
 
-    /// Asks a peer for its member list: it placed a key elsewhere than this peer.
+    /// Syncs member lists with a peer, typically because the two disagree about a key's placement.
     package func synchronize(with peer: PeerID) { membership?.handle(.command(.sync(with: peer))) }
 
     var membership: MembershipShell? { state.withLock { $0.membership } }
 }
 
-// MARK: What the membership wants done
+// MARK: Membership effects
 
 extension PeerTransport {
     func perform(_ effect: GossipMachine.Effect) {
@@ -200,8 +203,8 @@ extension PeerTransport {
         }
     }
 
-    /// The machine has handled an input.
-    /// - Parameter view: the member list, if that has changed.
+    /// Called after the gossip machine has handled an input.
+    /// - Parameter view: The new member list, or `nil` if it is unchanged.
     func stepped(_ view: MembershipView?) {
         if let view { viewsContinuation.yield(view) }
         directory.changes.notify()

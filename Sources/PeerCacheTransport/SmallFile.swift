@@ -6,17 +6,17 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// A file with settings, such as a certificate.
+/// Reads small configuration files, such as certificates.
 package enum SmallFile {
-    /// Such files have a few KiB; a wrong path may lead to anything.
+    /// The most bytes to read. These files have only a few KiB, but a wrong path could point to a file of any size.
     package static let bytesMax = 4 << 20
 
-    /// What the system says.
+    /// An error that describes why a file could not be read.
     package struct Problem: Error, CustomStringConvertible {
         package let description: String
     }
 
-    /// Its first ``bytesMax`` bytes.
+    /// Returns the file's contents, up to ``bytesMax`` bytes.
     package static func read(_ path: String) throws(Problem) -> [UInt8] {
         guard let file = fopen(path, "r") else { throw Problem(description: String(cString: strerror(errno))) }
         defer { fclose(file) }

@@ -4,8 +4,7 @@ internal import PeerCacheCore
 internal import Tracing
 #endif
 
-/// Owns tasks that are started where there is no task group, as on event loops. It cancels them all when the peer stops, and starts none after
-/// that.
+/// Owns tasks that are started outside a task group, such as on event loops. When the peer stops, it cancels them and starts no more.
 ///
 /// These tasks work for many callers, so they do not inherit the task-local values of the one that started them. A loader would otherwise
 /// store a value under, for example, the tenant of whichever request came first. Only the priority and the tracing context are passed on.
@@ -19,10 +18,10 @@ package final class TaskOwner: Sendable {
 
     private let countMax: Int
 
-    /// - Parameter countMax: tasks at a time, those included that were cancelled and have not ended.
+    /// - Parameter countMax: The maximum number of concurrent tasks, including cancelled tasks that have not finished yet.
     package init(countMax: Int) { self.countMax = countMax }
 
-    /// Starts a task; nil when the peer has stopped or too many run. Cancel it with ``cancel(_:)``.
+    /// Starts a task and returns an ID for ``cancel(_:)``, or returns `nil` if the peer has stopped or too many tasks are running.
     @discardableResult
     package func start(on executor: (any TaskExecutor)? = nil, _ body: @escaping @Sendable () async -> Void) -> UInt64? {
         #if Tracing
@@ -32,7 +31,7 @@ package final class TaskOwner: Sendable {
             guard !state.isStopped, state.tasks.count < countMax else { return nil }
             state.next += 1
             let id = state.next
-            // The task cannot end before it is in the table: ending takes the lock.
+            // The task takes the lock to remove itself, so it cannot finish before it has been added.
             state.tasks[id] = Task.detached(executorPreference: executor, priority: Task.currentPriority) {
                 #if Tracing
                 await InstrumentationContext.withValue(context) { await body() }
@@ -49,10 +48,10 @@ package final class TaskOwner: Sendable {
 
     package var isStopped: Bool { state.withLock { $0.isStopped } }
 
-    /// Tasks that run.
+    /// The number of running tasks.
     package var count: Int { state.withLock { $0.tasks.count } }
 
-    /// Cancels all and waits for none.
+    /// Cancels all tasks without waiting for them.
     package func stop() {
         let tasks = state.withLock { state in
             state.isStopped = true

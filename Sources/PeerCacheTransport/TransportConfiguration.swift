@@ -4,33 +4,33 @@ package import PeerCacheCore
 package import PeerCacheMembership
 package import PeerCacheProtocol
 
-/// Finds addresses of other peers; failures are logged and asked again.
+/// Finds the addresses of other peers. Failures are logged and retried.
 package typealias DiscoverySource = @Sendable () async throws -> [PeerAddress]
 
-/// What a transport needs to know.
+/// The settings with which a `PeerTransport` is created.
 package struct TransportConfiguration: Sendable {
     package var handshake: HandshakeConfiguration
-    /// Around the handshake, which is one without a secret then.
+    /// Wraps connections in TLS if set. The handshake inside TLS uses no secret.
     package var tls: MutualTLS?
     package var settings: SettingsFingerprint
     package var gossip = GossipConfiguration()
-    /// Address to listen at; port 0 lets the system choose.
+    /// The address to listen on. With port 0, the system chooses a port.
     package var bind: PeerAddress
-    /// Further ports to try, in order, while the one before is taken.
+    /// The number of subsequent ports to try if the port is in use.
     package var morePorts: UInt16 = 0
-    /// Host that other peers dial, when it is not the one to listen at.
+    /// The host that other peers dial, if it differs from the listen address.
     package var advertisedHost: String?
-    /// Port that other peers dial, when it is not the one listened at.
+    /// The port that other peers dial, if it differs from the listen port.
     package var advertisedPort: UInt16?
-    /// The record without its address, which is known after binding.
+    /// This peer's record. Its address is filled in after binding.
     package var record: MemberRecord
     package var discovery: DiscoverySource?
-    /// Regions with clusters of their own.
+    /// The regions that have their own clusters, whose peers must not join this one.
     package var otherRegions: Set<String> = []
-    /// Discovery is cancelled and asked again later when it takes longer.
+    /// The timeout for discovery, after which it is cancelled and retried later.
     package var discoveryMax: Duration = .seconds(10)
     package var limits = ConnectionLimits()
-    /// Connections of observers at a time; more are refused.
+    /// The maximum number of concurrent observer connections. Further ones are refused.
     package var observersMax = 256
     package var group: any EventLoopGroup
     package var logger: Logger
@@ -48,42 +48,42 @@ package struct TransportConfiguration: Sendable {
     }
 }
 
-/// Bounds of one connection.
+/// The resource limits and timeouts of one `PeerConnection`.
 package struct ConnectionLimits: Sendable {
-    /// Calls of this side that wait for an answer; beyond it calls fail with `overloaded`.
+    /// The maximum number of outbound requests in flight. Further requests fail with `overloaded`.
     package var requestsMax = 8192
-    /// Bytes of small items that wait for the socket. Beyond it calls fail with `overloaded`, and answers close the connection.
+    /// The maximum bytes of queued small items. Beyond it, requests fail with `overloaded`. At twice this, responses close the connection.
     package var outboundBytesMax = 16 * 1024 * 1024
-    /// Bytes of large values that are being sent; others wait for their turn.
+    /// The maximum bytes of large values being sent at a time. Further values wait.
     package var largeBytesMax = 16 * 1024 * 1024
     /// A connection that could not send anything for this long is closed.
     package var stalledMax: Duration = .seconds(5)
-    /// From a goodbye to the end of its connection: for what is still to be sent, and for the other side to read it and close as well.
+    /// How long a connection may stay open after a goodbye, so that pending data is sent and the peer can read it and close too.
     package var goodbyeMax: Duration = .seconds(2)
-    /// A peer from which nothing came for this long does not answer: what it was asked before fails. It is asked for a sign of life
-    /// when less than half of this has passed.
+    /// A peer that sends nothing for this long is unresponsive, and the requests sent to it before then fail. A liveness probe is sent
+    /// before half of this time has passed.
     package var silentMax: Duration = .milliseconds(Int64(WireLimits.silentMilliseconds))
-    /// Chunked requests being assembled at a time.
+    /// The maximum number of chunked requests being assembled at a time.
     package var assembliesMax = 256
-    /// Bytes of chunked values being assembled at a time. At least ``largeBytesMax`` and one value more, or it
-    /// refuses what the other end lets in.
+    /// The maximum bytes of chunked values being assembled at a time. It must be at least ``largeBytesMax`` plus one value, or the receiver
+    /// rejects values that the sender admitted.
     package var assemblyBytesMax = 64 * 1024 * 1024
     package var assemblyTimeout: Duration = .seconds(10)
-    /// A longer value is refused.
+    /// The maximum size of a value. Larger values are rejected.
     package var valueBytesMax = 8 * 1024 * 1024
 
     package init() {}
 }
 
-/// What a transport counts. All are totals since the start.
+/// A transport's counters, for metrics. All are totals since it started.
 package struct TransportCounts: Sendable, Hashable {
     package var framesRefused: UInt64 = 0
     package var handshakesRefused: UInt64 = 0
     package var connectionsOpened: UInt64 = 0
-    /// Messages of the membership.
+    /// The number of membership messages sent.
     package var gossipSent: UInt64 = 0
     package var gossipReceived: UInt64 = 0
-    /// That this process stood still.
+    /// The total time for which this process was paused.
     package var stalledNanoseconds: UInt64 = 0
 
     package init() {}

@@ -1,14 +1,14 @@
 package import NIOCore
 
-/// Stops accepting for a second when the system has nothing left for the connection that waits. NIO alone, also with its `AcceptBackoffHandler`, tries
-/// again at once and for ever, and keeps an event loop busy that the application shares.
+/// Pauses a listener for a second when the system lacks the resources to accept a connection. Otherwise NIO, even with its
+/// `AcceptBackoffHandler`, retries immediately and indefinitely, which keeps an event loop busy that the application also uses.
 package final class AcceptPause: ChannelInboundHandler {
     package typealias InboundIn = any Channel
 
     private static let pause = TimeAmount.seconds(1)
     private let isShortage: (any Error) -> Bool
 
-    /// - Parameter isShortage: whether a pause may help.
+    /// - Parameter isShortage: Returns whether the error is a resource shortage that a pause may resolve.
     package init(isShortage: @escaping (any Error) -> Bool = { ($0 as? IOError)?.shortage != nil }) { self.isShortage = isShortage }
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {

@@ -8,9 +8,9 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// The socket of a channel for any thread to write to while the channel has nothing to write: a call then need not wake the event loop.
+/// Lets any thread write to a channel's socket while the channel has no pending writes, so that a request need not wake the event loop.
 ///
-/// It has a descriptor of its own. The channel may close its one at any time, and the system may then give that number to another file.
+/// It duplicates the descriptor, because the channel may close its own at any time and the system may then reuse that number.
 final class DirectSocket: Sendable {
     private let descriptor: CInt
 
@@ -29,10 +29,10 @@ final class DirectSocket: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Writes what the socket takes at once, and leaves the rest in the buffer: all of it after an error, which the channel will meet as well.
+    /// Writes as much as possible without blocking, and leaves the rest in the buffer. Errors are left for the channel's next write.
     func write(_ buffer: inout ByteBuffer) {
         #if canImport(Darwin)
-        let flags = MSG_DONTWAIT  // the channel has set SO_NOSIGPIPE
+        let flags = MSG_DONTWAIT  // The channel has already set `SO_NOSIGPIPE`.
         #else
         let flags = CInt(MSG_DONTWAIT) | CInt(MSG_NOSIGNAL)
         #endif
@@ -41,8 +41,8 @@ final class DirectSocket: Sendable {
 }
 
 extension Channel {
-    /// Keeps child processes from inheriting the socket, which NIO opens without that. After a `kill -9` of this process a child would hold the port,
-    /// and connections open that nobody answers. One that is started in the moment between still inherits it. Event loop only.
+    /// Sets `FD_CLOEXEC`, which NIO does not. Otherwise, after a `kill -9`, a child process would keep the port and unresponsive
+    /// connections open. A child that is spawned before this call still inherits the socket. Must be called on the event loop.
     package func closeOnExec() {
         _ = try? pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { fcntl($0, F_SETFD, FD_CLOEXEC) }
     }

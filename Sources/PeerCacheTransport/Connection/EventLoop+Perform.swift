@@ -2,8 +2,8 @@ package import NIOCore
 internal import PeerCacheCore
 
 extension EventLoop {
-    /// Runs the work on this loop and waits for its end, also in a task that has been cancelled. False: the loop has been shut down. It drops what it is
-    /// given then, and a future of it would never be fulfilled.
+    /// Runs `work` on this loop and waits for it, even if the task is cancelled. Returns `false` if the loop has been shut down. Such a
+    /// loop drops submitted work, so waiting on a future would hang.
     package func perform(_ work: @escaping @Sendable () -> Void) async -> Bool {
         await withCheckedContinuation { continuation in
             execute { [answer = Answer(continuation)] in
@@ -14,7 +14,7 @@ extension EventLoop {
     }
 }
 
-/// Ends the wait when the closure that holds it is gone, whether or not it ran.
+/// Resumes the caller of `perform` when the submitted closure has run, or when it is released without running.
 private final class Answer: Sendable {
     private let continuation: Lock<CheckedContinuation<Bool, Never>?>
 

@@ -13,7 +13,7 @@ internal import Darwin
 typealias Evidence = GossipMachine.Evidence
 
 extension GossipMachine.Evidence {
-    /// What a failed dial or a broken connection says about the other end.
+    /// Classifies the error of a failed dial or a broken connection for the membership protocol.
     init(_ error: any Error) {
         if let refusal = error as? LinkRefusal {
             self = .foreign(refusal.reason)
@@ -29,7 +29,7 @@ extension GossipMachine.Evidence {
     private static func errno(ofConnectionError error: any Error) -> CInt? {
         guard let failures = (error as? NIOConnectionError)?.connectionErrors else { return nil }
         let codes = failures.map { ($0.error as? IOError)?.errnoCode }
-        // Several addresses of one name: refused only if all refused. A reset may come before we have seen that the kernel accepted.
+        // A name counts as refused only if all its addresses refused. A reset counts too, because it can precede the connect's result.
         return codes.allSatisfy { $0 == ECONNREFUSED || $0 == ECONNRESET } && !codes.isEmpty ? ECONNREFUSED : nil
     }
 }
@@ -47,7 +47,7 @@ extension ForeignReason {
 }
 
 extension IOError {
-    /// What the system has too little of for a further connection, and which limit to raise; nil: the error is another one.
+    /// Describes the resource that is lacking for a new connection and which limit to raise, or is `nil` for other errors.
     var shortage: String? {
         switch errnoCode {
         case EMFILE: "this process has all \(sysconf(CInt(_SC_OPEN_MAX))) files open that it may have; raise that limit (ulimit -n)"

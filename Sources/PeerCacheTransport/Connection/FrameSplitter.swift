@@ -2,16 +2,16 @@ package import NIOCore
 internal import PeerCacheCore
 package import PeerCacheProtocol
 
-/// Cuts a stream of bytes into frames: 4 bytes of length, big endian, then the payload, which may be encrypted. The length is checked before anything
-/// is kept.
+/// Splits a connection's inbound bytes into frames and decrypts them if needed. A frame is a 4-byte big-endian length followed by the
+/// payload. The length is validated before the payload is buffered.
 package struct FrameSplitter {
     private var buffer = ByteBuffer()
     private var opener: FrameOpener?
 
-    /// - Parameter opener: nil for plain frames.
+    /// - Parameter opener: Decrypts the frames. Pass `nil` if they are not encrypted.
     package init(_ opener: FrameOpener? = nil) { self.opener = opener }
 
-    /// Takes in what the socket brought. Bytes are copied only when a frame is incomplete.
+    /// Appends bytes read from the socket. They are copied only if an incomplete frame is pending.
     package mutating func push(_ bytes: ByteBuffer) {
         if buffer.readableBytes == 0 {
             buffer = bytes
@@ -21,7 +21,7 @@ package struct FrameSplitter {
         }
     }
 
-    /// The next complete frame's payload, or nil when more bytes are needed.
+    /// Returns the payload of the next complete frame, or `nil` if more bytes are needed.
     package mutating func next() throws(WireError) -> ByteBuffer? {
         guard let length: UInt32 = buffer.getInteger(at: buffer.readerIndex) else { return nil }
         if opener == nil {
@@ -35,12 +35,12 @@ package struct FrameSplitter {
         return try opener?.open(frame) ?? frame
     }
 
-    /// Bytes kept for an incomplete frame: at most one frame and what one read of the socket brings.
+    /// The number of bytes buffered for an incomplete frame. This is at most one frame plus one socket read.
     package var pendingBytes: Int { buffer.readableBytes }
 }
 
 extension ByteBuffer {
-    /// As `writeBytes`, for many bytes: see `copyInPieces`.
+    /// Like `writeBytes`, but intended for large inputs. See `copyInPieces`.
     mutating func writeInPieces(_ bytes: UnsafeRawBufferPointer) {
         guard let source = bytes.baseAddress else { return }
         writeWithUnsafeMutableBytes(minimumWritableBytes: bytes.count) { target in

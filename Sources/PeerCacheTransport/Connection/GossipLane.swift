@@ -3,18 +3,18 @@ internal import NIOCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// Gossip that waits for the socket, ahead of everything else. A value type under the connection's lock.
+/// A connection's queue of outbound gossip, which is sent ahead of requests and responses. The connection's lock protects it.
 struct GossipLane {
     static let bytesMax = 64 * 1024
 
-    /// Encoded, oldest first.
+    /// The encoded messages, oldest first.
     private var messages = Deque<ByteBuffer>()
     private(set) var byteCount = 0
 
     var isEmpty: Bool { messages.isEmpty }
 
-    /// - Parameter isStalled: the socket takes nothing. What it would take at once may be more.
-    /// - Returns: how many messages had to give way, oldest first. The newest stays, however long.
+    /// - Parameter isStalled: Whether the socket is unwritable. `bytesMax` is enforced only then.
+    /// - Returns: The number of old messages that were dropped. The new message is always kept, whatever its size.
     mutating func append(_ gossip: GossipMessage, isStalled: Bool) -> Int {
         var message = ByteBuffer()
         WireEncoder.gossip(gossip) { count, write in

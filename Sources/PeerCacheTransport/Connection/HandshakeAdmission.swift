@@ -2,22 +2,21 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// Bounds what strangers can cost before they have proved that they know the secret.
+/// Limits the resources that the listener spends on unauthenticated clients.
 ///
-/// When there are too many handshakes, the oldest one is closed: an honest handshake takes milliseconds, so strangers that only hold connections
-/// keep nobody out.
+/// When too many handshakes are pending, the oldest is closed. A legitimate handshake takes milliseconds, so clients that merely hold
+/// connections open cannot lock out peers.
 final class HandshakeAdmission: Sendable {
-    /// Accepted connections, members' included.
+    /// The maximum number of accepted connections, including those of members.
     static let connectionsMax = 4096
-    /// Accepted connections without a finished handshake.
+    /// The maximum number of accepted connections that have not finished the handshake.
     static let pendingMax = 64
-    /// Of those, from one address. High enough for members that share an address (NAT, the host's network, loopback) and reconnect at the same time:
-    /// a connection that is closed here looks refused to the dialer, which is evidence of a crash.
+    /// The maximum number of pending handshakes per address. It must allow for members that share an address (NAT, host networking,
+    /// loopback) and reconnect together, because the dialer treats a connection closed here as refused, which is evidence of a crash.
     static let pendingPerHostMax = 32
-    /// Key agreements per second.
     static let agreementsPerSecond = 200
-    /// Of those, for one address for which others need not wait. What it asks for beyond that it gets while half are left: whoever has seen a hello
-    /// can copy it and ask for agreements without end.
+    /// The key agreements per second that one address may use freely. It gets more only while half of the total budget remains, because an
+    /// attacker can replay a captured hello indefinitely.
     static let agreementsPerHost = 50
 
     private struct Pending {
@@ -28,18 +27,18 @@ final class HandshakeAdmission: Sendable {
     private struct State {
         var nextID: UInt64 = 0
         var count = 0
-        /// Oldest first.
+        /// The pending handshakes, oldest first.
         var pending: [Pending] = []
         var agreements = Double(HandshakeAdmission.agreementsPerSecond)
         var refilledNanoseconds: Int64 = 0
-        /// By address, of the last second or so.
+        /// The number of key agreements per address in the current one-second window.
         var agreementsOf: [String: Int] = [:]
         var countedSinceNanoseconds: Int64 = 0
     }
     private let state = Lock(State())
 
-    /// Takes in an accepted channel. Nil: there are too many. Otherwise tell ``finished(_:)`` and ``ended(_:)``.
-    /// - Returns: the channel's id, and the one to close for it.
+    /// Registers an accepted channel. If it is admitted, the caller must later call ``finished(_:)`` and ``ended(_:)``.
+    /// - Returns: The channel's ID and any older channel to close in its place, or `nil` if there are too many connections.
     func begin(_ channel: any Channel) -> (id: ConnectionID, displaced: (any Channel)?)? {
         let host = channel.remoteAddress?.ipAddress ?? ""
         return state.withLock { state in
@@ -57,10 +56,10 @@ final class HandshakeAdmission: Sendable {
         }
     }
 
-    /// The other end has proved who it is.
+    /// Records that the remote peer has authenticated.
     func finished(_ id: ConnectionID) { state.withLock { $0.pending.removeAll { $0.id == id } } }
 
-    /// The channel is closed.
+    /// Records that the channel has closed.
     func ended(_ id: ConnectionID) {
         state.withLock { state in
             state.count -= 1
@@ -68,7 +67,7 @@ final class HandshakeAdmission: Sendable {
         }
     }
 
-    /// A token bucket of key agreements.
+    /// Takes a token from the bucket that rate-limits key agreements. Returns `false` if none is available for this host.
     func mayAgree(with host: String, nowNanoseconds: Int64) -> Bool {
         state.withLock { state in
             let full = Double(Self.agreementsPerSecond)

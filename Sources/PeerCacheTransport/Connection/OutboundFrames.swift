@@ -3,30 +3,30 @@ package import NIOCore
 package import PeerCacheMembership
 package import PeerCacheProtocol
 
-/// Frames that wait for the next flush: items are encoded in place, many to a frame. A value type under the connection's lock.
+/// A connection's buffer of frames for the next flush, protected by its lock. Items are encoded in place, many per frame.
 package struct OutboundFrames {
-    /// Frames that are sent together; only their clock is missing. Blocks have a bounded size, so that urgent items can go between them.
+    /// Frames that are written together, complete except for their headers. Blocks are bounded so that urgent items can go between them.
     private struct Block {
         var buffer: ByteBuffer
         var frameStarts: [Int]
     }
-    /// A block takes no new frame above this size.
+    /// The size at which a block stops accepting items.
     static let blockBytes = 128 * 1024
 
     private var full = Deque<Block>()
     private var fullBytes = 0
     private var buffer = ByteBuffer()
-    /// Where the frame that takes items began.
+    /// The offset of the frame that is being filled.
     private var frameStart = 0
     private var frameStarts: [Int] = []
-    /// Items in the frame at hand.
+    /// The number of items in the frame that is being filled.
     private var frameItems = 0
     private var capacityHint = 1024
-    /// Of the last request, for metrics.
+    /// The kind of the last request, for metrics.
     package private(set) var lastKind = RequestKind.get
-    /// What the next requests tell of the trace that they belong to; empty: nothing.
+    /// The trace context to attach to subsequent requests, or empty for none.
     package var trace: [UInt8] = []
-    /// Of the last request that was traced.
+    /// The cache name of the last traced request.
     package private(set) var lastCache = ""
 
     /// The receiver needs ``LegacyTags``.
@@ -52,7 +52,7 @@ package struct OutboundFrames {
         WireEncoder.response(response, hasLegacyTags: hasLegacyTags) { append($0, $1) }
     }
     package mutating func append(_ gossip: GossipMessage) { WireEncoder.gossip(gossip) { append($0, $1) } }
-    /// An item that was encoded before.
+    /// Appends an item that is already encoded.
     mutating func append(encoded item: ByteBuffer) {
         item.withUnsafeReadableBytes { bytes in
             append(bytes.count) { target in
@@ -69,32 +69,32 @@ package struct OutboundFrames {
         WireEncoder.chunk(id: id, isResponse: isResponse, bytes: chunk) { append($0, $1) }
     }
 
-    /// Takes all frames out, as ``takeBlock(hlc:)``.
+    /// Removes and returns all frames. See ``takeBlock(hlc:)``.
     package mutating func take(hlc: UInt64) -> ByteBuffer {
         var all = takeBlock(hlc: hlc)
         while !isEmpty { all.writeImmutableBuffer(takeBlock(hlc: hlc)) }
         return all
     }
 
-    /// Takes the oldest frames out, about ``blockBytes`` of them or all there are. The clock is written now, so that a frame never carries an
-    /// older reading than its stamps.
+    /// Removes and returns the oldest frames, up to about ``blockBytes``. The clock reading is written only now, so that it is never older
+    /// than the stamps in the frame.
     mutating func takeBlock(hlc: UInt64) -> ByteBuffer {
         if var block = full.popFirst() {
             fullBytes -= block.buffer.readableBytes
             Self.writeHeaders(into: &block.buffer, block.frameStarts, hlc)
             return block.buffer
         }
-        // In place: this is the path of every small call.
+        // Avoid a copy, because every small request takes this path.
         Self.writeHeaders(into: &buffer, frameStarts, hlc)
         let taken = buffer
-        // With room for the tag of an encrypted frame.
+        // Leave room for the authentication tag of an encrypted frame.
         capacityHint = max(1024, min(taken.readableBytes + AESGCM.tagBytes, WireLimits.frameBytesTarget))
         buffer = ByteBuffer()
         frameStarts.removeAll(keepingCapacity: true)
         return taken
     }
 
-    /// Takes back the memory of frames that have been sent.
+    /// Reuses the buffer of frames that have been sent.
     mutating func reuse(_ sent: consuming ByteBuffer) {
         if frameStarts.isEmpty { buffer = sent }
     }

@@ -3,7 +3,7 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// From the first byte to the established connection.
+/// Takes a channel through the handshake and the hello frame to an established connection.
 extension PeerChannelHandler {
     func shakeHands(_ bytes: inout ByteBuffer, _ context: ChannelHandlerContext) {
         handshakeBytes.writeBuffer(&bytes)
@@ -31,7 +31,7 @@ extension PeerChannelHandler {
                 switch handshake.handle(hello: hello) {
                 case .answer(let answer):
                     owner.answering(hello)
-                    // The phase first: a write that fails ends the channel before it returns, and `.ended` must stay.
+                    // Set the phase first. A failed write closes the channel synchronously, and `.ended` must not be overwritten.
                     phase = .listening(handshake, hasAnswered: true)
                     write(answer, context)
                 case let step: return refuse(step, context)
@@ -42,7 +42,7 @@ extension PeerChannelHandler {
                     return fail(.foreign(ForeignReason(error)), context)
                 }
             case .hello, .open, .ended:
-                // What came behind the handshake belongs to the frames.
+                // Any bytes after the handshake belong to frames.
                 bytes = handshakeBytes
                 handshakeBytes = ByteBuffer()
                 return
@@ -50,7 +50,7 @@ extension PeerChannelHandler {
         }
     }
 
-    /// Sends the rest of the handshake and the hello frame. The phase first, as above.
+    /// Sends the rest of the handshake and the hello frame. The phase is set first, because a failed write changes it to `.ended`.
     private func succeeded(_ result: HandshakeResult, sending finish: [UInt8], _ context: ChannelHandlerContext) {
         let cipher = result.frameCipher(isDialer: !GossipMachine.isInbound(id))
         splitter = FrameSplitter(cipher?.opener)
@@ -76,7 +76,7 @@ extension PeerChannelHandler {
         context.close(promise: nil)
     }
 
-    /// Says why before it closes. Only what has proved who it is gets that answer.
+    /// Sends a goodbye with the reason and closes the channel. Only authenticated peers receive a goodbye.
     func fail(_ evidence: Evidence, saying goodbye: Goodbye, _ context: ChannelHandlerContext) {
         if self.evidence == nil { self.evidence = evidence }
         isClosing = true
@@ -100,7 +100,7 @@ extension PeerChannelHandler {
         case .accepted: break
         case .startsOver: return fail(.timedOut, saying: .idle, context)
         case .refused:
-            // Of a connection that we dialled, the evidence below says it.
+            // For an outbound connection, the evidence below reports the skew.
             if GossipMachine.isInbound(id) { owner.clockSkewed(hello.record.address) }
             return fail(.foreign(.clock), saying: .clockSkew, context)
         }
@@ -117,7 +117,7 @@ extension PeerChannelHandler {
         connection.heard()
     }
 
-    /// Ten times a second, at the same moments for all connections: an idle peer wakes once for all of them.
+    /// Schedules the next sweep. All connections sweep on the same 100 ms boundaries, so that an idle peer wakes only once for them.
     private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
         let period: UInt64 = 100_000_000
         let next = NIODeadline.uptimeNanoseconds((eventLoop.now.uptimeNanoseconds / period + 1) * period)

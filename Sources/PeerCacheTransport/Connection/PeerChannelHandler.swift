@@ -2,7 +2,7 @@ internal import NIOCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// One channel: handshake, hello, then frames. Nothing behind the handshake is looked at before it has succeeded.
+/// The transport's handler for one channel. It runs the handshake and then dispatches frames. No frame is parsed before authentication.
 final class PeerChannelHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -10,13 +10,13 @@ final class PeerChannelHandler: ChannelInboundHandler {
     enum Phase {
         case dialing(DialerHandshake)
         case listening(ListenerHandshake, hasAnswered: Bool)
-        /// The sealer is nil without a secret.
+        /// Waiting for the hello frame. The sealer is `nil` if there is no secret.
         case hello(HandshakeResult, FrameSealer?)
         case open(PeerConnection)
         case ended
     }
 
-    /// Answers are sent after so many requests, even if more were read at the same time, so that the first callers need not wait for the last.
+    /// Responses are flushed after this many requests, even within one read, so that the first callers do not wait for the last.
     private static let answersAtOnce = 32
     private var requestsRead = 0
 
@@ -28,22 +28,22 @@ final class PeerChannelHandler: ChannelInboundHandler {
     var handshakeBytes = ByteBuffer()
     var splitter = FrameSplitter()
     private var isReadingFrames = false
-    /// Holds 64 KiB, so it is made only after the handshake.
+    /// The decoder uses 64 KiB, so it is created only after the handshake.
     private lazy var decoder = WireDecoder()
     var assembly: ValueAssembly
     var evidence: Evidence?
     var timeout: Scheduled<Void>?
     var activeNanoseconds: Int64 = 0
     private let deadline: NIODeadline
-    /// The other side closes this connection as a duplicate.
+    /// Whether the remote peer is closing this connection as a duplicate.
     private var isDuplicate = false
     var sweeper: Scheduled<Void>?
-    /// A goodbye has been sent: nothing more is read.
+    /// Whether a goodbye has been sent, after which inbound data is ignored.
     var isClosing = false
-    /// Clock of the frame that brings the hello; 0: it has none.
+    /// The clock reading of the hello frame, or 0 if it has none.
     var helloReading: UInt64 = 0
 
-    /// - Parameter deadline: of the handshake; it never takes longer than `handshakeTimeout`.
+    /// - Parameter deadline: The deadline for the handshake, which is also limited by `handshakeTimeout`.
     init(id: ConnectionID, owner: PeerTransport, phase: Phase, deadline: NIODeadline = .distantFuture) {
         self.id = id
         self.deadline = deadline
@@ -59,7 +59,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         activeNanoseconds = ClusterClock.monotonicNanoseconds
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
-            // The kernel accepts connections for a stopped process, too, so this is a timeout and no refusal.
+            // The kernel accepts connections for a paused process too, so report a timeout rather than a refusal.
             if handler.value.evidence == nil { handler.value.evidence = .timedOut }
             channel.close(promise: nil)
         }
@@ -97,7 +97,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A peer that has been welcome is no stranger: whatever TLS finds later ends this connection alone.
+        // A TLS error on an established connection only closes it. It must not mark the peer's address as foreign.
         if evidence == nil, !(error is LinkRefusal && connection != nil) { evidence = Evidence(error) }
         context.close(promise: nil)
     }
@@ -114,7 +114,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             let ending: Evidence = connection.hasGivenUp ? .timedOut : .closedByPeer(isDuplicate ? .duplicate : nil)
             owner.ended(id, connection, evidence ?? ending)
         case .dialing, .listening, .hello:
-            // Accepted, and cut or reset before the handshake ended.
+            // The connection was accepted, but closed or reset before the handshake finished.
             owner.ended(id, nil, evidence == .resetByPeer ? .refused : evidence ?? .refused)
         case .ended: break
         }
@@ -125,8 +125,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     private func readFrames(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
         splitter.push(bytes)
-        // When writing an answer fails, NIO calls `channelRead` again within that write. These bytes wait until the current frame has been handled,
-        // as its messages point into the decoder's memory.
+        // If writing a response fails, NIO calls `channelRead` reentrantly. The new bytes must wait until the current frame has been
+        // handled, because its messages point into the decoder's memory.
         guard !isReadingFrames else { return }
         isReadingFrames = true
         defer { isReadingFrames = false }
@@ -135,7 +135,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 try read(frame, context)
                 if isClosing { return }
                 if case .ended = phase { return }
-                // After a goodbye both sides close; nothing behind it matters.
+                // Both sides close after a goodbye, so any later frames are ignored.
                 if evidence != nil { return context.close(promise: nil) }
             }
         } catch {
@@ -156,14 +156,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
                     do throws(WireError) { try handle(message, context) } catch { failure = error }
                 }
             } catch { return .failure(error) }
-            // Its time is ahead of this one's, which was not so when they connected: one machine stood still. Their next hellos settle that.
+            // The peer's clock has moved ahead since the handshake, so one host was suspended. Reconnecting compares the clocks again.
             if !isClockAccepted, connection != nil, failure == nil { fail(.closedByPeer(.idle), saying: .idle, context) }
             return failure.map { .failure($0) } ?? .success(())
         }
         try result.get()
     }
 
-    /// False: the reading is too far ahead, and was not taken in.
+    /// Merges a frame's clock reading. Returns `false` and ignores the reading if it is too far ahead.
     private func accepts(_ reading: UInt64) -> Bool {
         guard case .open = phase else {
             helloReading = reading
@@ -206,7 +206,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
     }
 
-    /// An observer may read and write values and ask for the member list. All else would change what peers hold or who they are.
+    /// Allows observers only to read and write values and to request the member list. They must not affect replication or membership.
     private func checkObserver(_ message: WireMessage) throws(WireError) {
         switch message {
         case .request(let request):
@@ -225,7 +225,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
     }
 
-    // MARK: Requests and answers
+    // MARK: Requests and responses
 
     private func receive(_ request: WireRequest, _ connection: PeerConnection) {
         guard request.chunkedBytes > 0 else {
@@ -246,9 +246,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     private func receive(_ wire: WireResponse, _ connection: PeerConnection) {
         guard wire.chunkedBytes > 0 else { return connection.complete(wire.id, .success(PeerResponse(wire))) }
-        // A value for which nobody waits must take no memory.
+        // Do not buffer a value that no caller is waiting for.
         guard connection.awaits(wire.id) else { return }
-        // Nor must the first chunks of one whose caller has given up since: the sender already counts that room as free.
+        // Also drop partial values whose callers have given up, because the sender already counts that memory as free.
         assembly.dropAnswers { !connection.awaits($0) }
         let begun = assembly.begin(
             id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,

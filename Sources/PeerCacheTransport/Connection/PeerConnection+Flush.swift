@@ -3,19 +3,19 @@ internal import NIOCore
 internal import PeerCacheCore
 package import PeerCacheMembership
 
-/// What leaves the connection, in which order, and how it ends.
+/// Writes queued items to the socket in priority order, and closes the connection gracefully.
 extension PeerConnection {
-    /// It was closed as a duplicate, and both sides had sent everything before: nothing is lost.
+    /// Whether the connection was closed as a duplicate after both sides had sent everything, so that no message was lost.
     package var hasEndedInOrder: Bool {
         state.withLock { $0.ending.hasSaidGoodbye && $0.ending.hasHeardGoodbye && !$0.ending.isFinal }
     }
 
     var isClosed: Bool { state.withLock { $0.isClosed } }
 
-    /// It has neither ended nor begun to.
+    /// Whether the connection accepts new requests, which it does until it starts closing.
     package var takesCalls: Bool { state.withLock { !$0.isClosed && $0.ending.deadline == nil } }
 
-    /// Calls in flight. For tests and the snapshot.
+    /// The number of requests in flight, for tests and the snapshot.
     package var requestsInFlight: Int { state.withLock { $0.table.count } }
 
     func beginFlush(_ state: inout State) -> Bool {
@@ -26,17 +26,17 @@ extension PeerConnection {
 
     func scheduleFlush() { channel.eventLoop.execute { self.flush() } }
 
-    /// With more calls in flight it is cheaper to write many at a time on the event loop.
+    /// The most requests in flight for a direct write. With more, it is cheaper to batch the writes on the event loop.
     private static let directCallsMax = 2
-    /// The lock is held while these are written.
+    /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
 
     private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.answersRead) <= Self.directCallsMax }
 
-    /// Writes from the calling thread when there are few calls, which saves waking the event loop. Under the lock, which keeps the order.
-    /// - Returns: whether nothing is left to flush.
+    /// Writes from the calling thread if few requests are in flight, to avoid waking the event loop. Hold the lock to preserve the order.
+    /// - Returns: `true` if nothing is left to flush.
     func sendDirectly(_ state: inout State) -> Bool {
-        // While no flush is scheduled nothing waits but chunks outside the window.
+        // If no flush is scheduled, the only older data still queued is chunks that do not fit the window.
         guard !state.isFlushScheduled, !state.mayHoldBytes, hasFewCalls(state), state.large.isEmpty,
             state.frames.byteCount <= Self.directBytesMax, let socket = state.direct
         else { return false }
@@ -52,24 +52,24 @@ extension PeerConnection {
         return false
     }
 
-    /// While more bytes of small items wait than this, no chunk is added: small items go first.
+    /// No chunk is added while this many bytes of small items are queued, because small items have priority.
     private static let aheadOfChunks = 512 * 1024
 
-    /// Sends gossip, then what has gathered in blocks, with one chunk after each, while the socket takes it. Event loop only.
+    /// Writes gossip first, then the queued blocks with one chunk after each, until the channel is unwritable. Must run on the event loop.
     func flush() {
         while true {
             let isWritable = channel.isWritable
             var admits = false
             var (urgent, block, again): (OutgoingFrames?, OutgoingFrames?, Bool) = state.withLock { state in
                 guard isWritable, !state.isClosed else {
-                    // `writabilityChanged` goes on; until then the flush counts as scheduled, so that nobody wakes the loop for it.
+                    // `writabilityChanged` resumes the flush. Mark it as scheduled until then, so that callers do not wake the loop.
                     state.isFlushScheduled = true
                     if state.stalledSince == nil { state.stalledSince = ClusterClock.monotonicNanoseconds }
                     return (nil, nil, false)
                 }
                 state.stalledSince = nil
                 if state.frames.byteCount < Self.aheadOfChunks { admits = appendChunk(&state) && !state.room.waiting.isEmpty }
-                // Read under the lock: a frame's clock is never behind a stamp in it.
+                // Read the clock under the lock, so that a frame's reading is never older than a stamp in it.
                 let urgent = takeUrgent(&state)
                 let block = state.frames.isEmpty ? nil : sealer.number(state.frames.takeBlock(hlc: clock.reading()))
                 let again = !state.frames.isEmpty || (!state.large.isEmpty && state.window.isOpen)
@@ -81,8 +81,8 @@ extension PeerConnection {
                 }
                 return (urgent, block, again)
             }
-            // Nothing overtakes these meanwhile: the channel may hold bytes, so calls do not write by themselves.
-            // Taken, as only the bytes of one owner are encrypted in place.
+            // No direct write can overtake these bytes, because `mayHoldBytes` is set. Use `take()`, because a buffer is encrypted in place
+            // only if it is uniquely referenced.
             let gossip = urgent.take()?.sealed(), bytes = block.take()?.sealed()
             traffic.add(sent: (gossip?.readableBytes ?? 0) + (bytes?.readableBytes ?? 0))
             if let gossip {
@@ -94,10 +94,10 @@ extension PeerConnection {
         }
     }
 
-    /// Whether the socket has not taken all that was written to the channel.
+    /// Whether the channel has buffered bytes that the socket has not accepted yet.
     private var holdsBytes: Bool { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 }
 
-    /// The rest of a direct write, confirmations of chunks, and gossip.
+    /// Removes and returns the data that must be sent first: the rest of a partial direct write, chunk acknowledgements and gossip.
     private func takeUrgent(_ state: inout State) -> OutgoingFrames? {
         if state.gossip.isEmpty, state.chunksTaken == 0 { return state.cutOff.take().map { OutgoingFrames(ready: $0) } }
         var frames = OutboundFrames()
@@ -109,13 +109,13 @@ extension PeerConnection {
         return urgent
     }
 
-    /// Event loop only.
+    /// Must be called on the event loop.
     func writabilityChanged() {
         if channel.isWritable { flush() }
     }
 
-    /// Ends the connection on purpose. No new call is sent here. With `.duplicate` it closes when both sides have the answers they wait for,
-    /// after ten seconds at the latest; otherwise calls end at once, and the connection within ``ConnectionLimits/goodbyeMax``.
+    /// Closes the connection with a goodbye and rejects new requests. With `.duplicate`, both sides first wait up to ten seconds for their
+    /// responses. Otherwise, requests fail immediately and the connection closes within ``ConnectionLimits/goodbyeMax``.
     package func close(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else {
             let ended: ([PendingCall], Deque<WaitingForRoom>)? = state.withLock { state in
@@ -134,14 +134,14 @@ extension PeerConnection {
         channel.eventLoop.execute { self.advanceEnding() }
     }
 
-    /// The other end said goodbye. Event loop only.
+    /// Handles the peer's goodbye. Must be called on the event loop.
     func heardGoodbye(_ goodbye: Goodbye) {
-        guard goodbye == .duplicate else { return }  // it closes by itself
+        guard goodbye == .duplicate else { return }  // For other reasons, the channel handler closes the channel.
         state.withLock { $0.ending.hasHeardGoodbye = true }
         close(.duplicate)
     }
 
-    /// Event loop only.
+    /// Sends the goodbye once drained, and closes after both goodbyes or at the deadline. Must be called on the event loop.
     func advanceEnding() {
         let now = ClusterClock.monotonicNanoseconds
         let (says, closes): (Bool, Bool) = state.withLock { state in

@@ -3,20 +3,20 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
-/// Values above ``WireLimits/chunkBytes``. Both ends have limited memory for them, so a sender waits in line until there is room.
+/// Sends values above ``WireLimits/chunkBytes``. Both ends limit the memory for them, so senders queue until they can reserve some.
 extension PeerConnection {
     /// A value that is being sent in chunks.
     struct LargeValue {
         let id: UInt64
         let isResponse: Bool
-        /// It is sent even if the caller has stopped waiting.
+        /// Whether to send the value even if the caller has stopped waiting.
         let mustSend: Bool
-        /// Size of the whole value. Its room becomes free with the last chunk: until then the other end has to keep all of it in memory.
+        /// The size of the whole value. It stays reserved until the last chunk, because the receiver buffers the value until then.
         let bytes: Int
         var rest: ByteBuffer
     }
 
-    /// What waits in line: a call of this side, by a number of its own, or the answer to a request of the peer.
+    /// Identifies a queued value: a local request by a local counter, or a response by the ID of the peer's request.
     enum Turn: Hashable, Sendable {
         case call(UInt64)
         case answer(UInt64)
@@ -24,32 +24,32 @@ extension PeerConnection {
     struct WaitingForRoom {
         let turn: Turn
         let bytes: Int
-        /// Only this queue keeps the value in memory.
+        /// Whether this queue is the only thing that keeps the value in memory.
         let isKept: Bool
-        /// Whether the caller has stopped waiting; nil: it never does. Called under the lock.
+        /// Returns whether the caller has stopped waiting, or is `nil` if it never does. Called under the lock.
         var isLeft: (@Sendable () -> Bool)?
         let deadlineNanoseconds: Int64
         let go: @Sendable (PeerCallError?) -> Void
     }
 
-    /// Memory for large values: how much is in use, and who waits for some.
+    /// The memory budget for large values, with the bytes in use and the queue of senders that are waiting for a reservation.
     struct LargeRoom {
         var bytes = 0
         var waiting = Deque<WaitingForRoom>()
-        /// A call of `admit()` is running; it also admits those for whom room becomes free meanwhile.
+        /// Whether `admit()` is running. That call also admits senders for which memory becomes free in the meantime.
         var isAdmitting = false
 
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
         var keptBytes: Int { waiting.reduce(0) { $1.isKept ? $0 + $1.bytes : $0 } }
 
-        /// One value always fits.
+        /// Whether `more` bytes fit into the budget. A single value always fits, whatever its size.
         func fits(_ more: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + more <= bytesMax }
 
         mutating func take(_ turn: Turn) -> WaitingForRoom? {
             waiting.firstIndex { $0.turn == turn }.map { waiting.remove(at: $0) }
         }
 
-        /// Removes those whose deadline has passed, and the oldest values without a waiting caller beyond `leftBytesMax`.
+        /// Removes and returns the expired waiters, and the oldest of those without a waiting caller once they exceed `leftBytesMax`.
         mutating func takeLate(nowNanoseconds: Int64, leftBytesMax: Int) -> [WaitingForRoom] {
             var late: [WaitingForRoom] = [], rest = Deque<WaitingForRoom>(), leftBytes = 0
             for one in waiting.reversed() {
@@ -66,11 +66,11 @@ extension PeerConnection {
         }
     }
 
-    /// Waits for room for the value of a call; then the caller sends it and calls ``giveBack(room:)``.
+    /// Waits to reserve memory for a request's value. The caller must then enqueue the value and call ``giveBack(room:)``.
     /// - Parameters:
-    ///   - isKept: only this queue keeps the value in memory: such values have a limit of their own.
-    ///   - isLeft: as in ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isLeft:leavesSilent:silenceLimit:_:)``.
-    /// - Returns: why nothing may be sent; nil: go on.
+    ///   - isKept: Whether only this queue keeps the value in memory. Such values have their own limit.
+    ///   - isLeft: See ``call(nowNanoseconds:deadlineNanoseconds:large:mustSend:isLeft:leavesSilent:silenceLimit:_:)``.
+    /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
     func room(
         for bytes: Int, isKept: Bool, isLeft: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64
     ) async -> PeerCallError? {
@@ -91,9 +91,9 @@ extension PeerConnection {
         }
     }
 
-    /// Calls `body` when there is room for the large answer to a request, in the order of these calls; it answers, then calls
-    /// ``giveBack(room:)``. Not at all if the caller gives up or the connection ends.
-    /// - Parameter isKept: `body` keeps the value in memory: such answers have a limit of their own.
+    /// Reserves memory for a large response in FIFO order, and then calls `body`, which must respond and call ``giveBack(room:)``. `body`
+    /// is not called if the request is cancelled, the connection closes, or the queue is full.
+    /// - Parameter isKept: Whether `body` keeps the value in memory. Such responses have their own limit.
     package func whenRoom(for bytes: Int, answering id: UInt64, isKept: Bool, _ body: @escaping @Sendable () -> Void) {
         wait(
             WaitingForRoom(turn: .answer(id), bytes: bytes, isKept: isKept, deadlineNanoseconds: .max) { refusal in
@@ -117,13 +117,13 @@ extension PeerConnection {
         if let refusal { waiting.go(refusal) } else { admit() }
     }
 
-    /// Ends a reservation: the value is being sent now, which counts on its own, or will not be.
+    /// Releases a reservation. Either the value has been enqueued, which is accounted for separately, or it will not be sent.
     package func giveBack(room bytes: Int) {
         state.withLock { $0.room.bytes -= bytes }
         admit()
     }
 
-    /// Admits the first in line as long as there is room.
+    /// Grants reservations in FIFO order while they fit.
     func admit() {
         while true {
             let next: WaitingForRoom? = state.withLock { state in
@@ -143,11 +143,11 @@ extension PeerConnection {
     private func withdraw(_ turn: Turn) {
         let waiting = state.withLock { $0.room.take(turn) }
         waiting?.go(.cancelled)
-        // The next in line may fit.
+        // The next waiter may fit now.
         if waiting != nil { admit() }
     }
 
-    /// The caller of an answer no longer waits.
+    /// Stops sending a large response because the peer has cancelled the request.
     func drop(answer id: UInt64) {
         let (waiting, isSending): (WaitingForRoom?, Bool) = state.withLock { state in
             if state.room.isEmpty { return (nil, false) }
@@ -157,8 +157,8 @@ extension PeerConnection {
         if waiting != nil || isSending { admit() }
     }
 
-    /// Stops sending a value for which nobody waits. Under the lock.
-    /// - Returns: whether it was being sent; then its room is free.
+    /// Stops sending a value that no caller is waiting for. The lock must be held.
+    /// - Returns: Whether the value was being sent, in which case its memory has been released.
     @discardableResult
     func stopSending(_ id: UInt64, isResponse: Bool, _ state: inout State) -> Bool {
         let index = state.large.firstIndex { $0.id == id && $0.isResponse == isResponse && !$0.mustSend }
@@ -167,15 +167,15 @@ extension PeerConnection {
         return true
     }
 
-    /// Under the lock.
+    /// Queues a value to be sent in chunks. The lock must be held.
     func enqueue(_ value: ByteBuffer, id: UInt64, isResponse: Bool, mustSend: Bool = false, _ state: inout State) {
         state.large.append(LargeValue(id: id, isResponse: isResponse, mustSend: mustSend, bytes: value.readableBytes, rest: value))
         state.room.bytes += value.readableBytes
     }
 
-    /// Encodes the next chunk if the window allows one. Values are sent one after another, so that the first is complete, and its room free, as early
-    /// as possible. Calls and answers take turns, so that writes do not wait for all values that are read. Under the lock.
-    /// - Returns: whether this was the last chunk of a value, whose room is free now.
+    /// Encodes the next chunk if the window allows it. Values are sent one at a time, so that each completes and frees its memory as early
+    /// as possible. Requests and responses alternate, so that writes do not wait behind all reads. The lock must be held.
+    /// - Returns: Whether this was the value's last chunk, in which case its memory has been released.
     func appendChunk(_ state: inout State) -> Bool {
         guard state.window.isOpen, !state.large.isEmpty else { return false }
         let index = state.large.firstIndex { $0.isResponse != state.hasSentAnswer } ?? 0

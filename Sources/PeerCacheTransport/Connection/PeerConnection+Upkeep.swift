@@ -3,9 +3,9 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
-/// What ends calls, and the connection itself, when the other side is silent, slow or gone.
+/// Fails requests and closes the connection when the peer is unresponsive, slow or gone.
 extension PeerConnection {
-    /// The channel is closed: everybody who waits is told.
+    /// Fails all pending requests and reservations after the channel has closed.
     func closed() {
         let ended = state.withLock { state in
             state.isClosed = true
@@ -16,7 +16,7 @@ extension PeerConnection {
         end(ended)
     }
 
-    /// Under the lock.
+    /// The lock must be held.
     func takeAllWaiting(_ state: inout State) -> (calls: [PendingCall], forRoom: Deque<WaitingForRoom>) {
         defer { state.room.waiting.removeAll() }
         return (state.table.takeAll(), state.room.waiting)
@@ -27,7 +27,7 @@ extension PeerConnection {
         for one in waiting.forRoom { one.go(.unreachable) }
     }
 
-    /// Ends calls whose deadline has passed and a connection that makes no progress.
+    /// Fails requests that have timed out, and closes the connection if it is making no progress.
     func sweep(nowNanoseconds: Int64) {
         let (expired, late, isStalled, asks) = state.withLock { state in
             let silentMax = limits.silentMax.nanosecondsSaturating
@@ -52,8 +52,8 @@ extension PeerConnection {
         advanceEnding()
     }
 
-    /// Asks a peer that takes long to answer for its clock, which costs it nothing: in a large cluster gossip over this connection is rare, and any
-    /// frame shows that the peer is alive. The answer itself is dropped. Asked once, as TCP loses nothing.
+    /// Probes a slow peer with a cheap `readClock` request, because gossip on any one connection is rare in a large cluster. Any frame
+    /// shows that the peer is alive, so the response is ignored. One probe is enough, because TCP is reliable.
     private func askForLife(_ state: inout State, _ nowNanoseconds: Int64) -> Bool {
         let before = nowNanoseconds - limits.silentMax.nanosecondsSaturating * 2 / 5
         guard state.table.count > 0, state.askedNanoseconds <= state.heardNanoseconds,

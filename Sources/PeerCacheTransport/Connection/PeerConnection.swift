@@ -5,11 +5,10 @@ package import PeerCacheMembership
 package import PeerCacheProtocol
 internal import Synchronization
 
-/// One authenticated connection to a peer, used by both sides for calls, copies and gossip.
+/// An authenticated connection to a peer, which both sides use for requests, replication and gossip.
 ///
-/// Any thread may call: items are encoded under one lock into the current frame, and one flush per event-loop tick sends all that has gathered.
-/// Values above 256 KiB follow their header in chunks, one per flush and as many at a time as ``ChunkWindow`` allows, so that small items pass
-/// between them.
+/// It is thread-safe. Items are encoded into the current frame under one lock, and one flush per event-loop tick sends them all. Values
+/// above 256 KiB follow their header in chunks, one per flush and limited by ``ChunkWindow``, so that small items can be interleaved.
 package final class PeerConnection: Sendable {
     package typealias Answer = Result<PeerResponse, PeerCallError>
 
@@ -18,38 +17,38 @@ package final class PeerConnection: Sendable {
         var frames = OutboundFrames()
         var table: RequestTable<PendingCall>
         var large = Deque<LargeValue>()
-        /// The last chunk was one of an answer.
+        /// Whether the last chunk sent belonged to a response.
         var hasSentAnswer = false
         var room = LargeRoom()
         var window = ChunkWindow()
-        /// Chunks of the peer that are still to be confirmed.
+        /// The number of received chunks that have not been acknowledged yet.
         var chunksTaken = 0
         var isFlushScheduled = false
-        /// Used while there are few calls; nil once the channel is closed, and when file descriptors are scarce.
+        /// The socket for direct writes while few requests are in flight. `nil` after closing, and when file descriptors are scarce.
         var direct: DirectSocket?
-        /// Answers in the bytes that were read last.
+        /// The number of responses in the most recent read.
         var answersRead = 0
-        /// The channel may have bytes that the socket did not take yet.
+        /// Whether the channel may have buffered bytes that the socket has not accepted yet.
         var mayHoldBytes = true
-        /// The rest of a direct write that the socket took only in part. It is sent before anything else.
+        /// The remainder of a partial direct write, which must be sent before anything else.
         var cutOff: ByteBuffer?
-        /// Between ``PeerConnection/heard()`` and ``PeerConnection/readEnded()``.
+        /// `true` between ``PeerConnection/heard()`` and ``PeerConnection/readEnded()``.
         var isReading = false
         var isClosed = false
         var stalledSince: Int64?
         var hasGivenUp = false
         var heardNanoseconds: Int64
-        /// When the peer was last asked for a sign of life.
+        /// When the last liveness probe was sent.
         var askedNanoseconds: Int64 = .min
-        /// It has sent nothing for `silentMax`. Decided on the event loop, which reads first, so that a pause of this process is not taken for
-        /// silence of the peer.
+        /// Whether the peer has sent nothing for `silentMax`. This is decided on the event loop, after reading, so that a pause of this
+        /// process is not mistaken for an unresponsive peer.
         var isSilent = false
         /// How long the probe had been unanswered at the last sweep. A request with a shorter ``SilenceLimit`` is not sent.
         var unansweredNanoseconds: Int64 = 0
-        /// Gossip that was received and not yet handled, and the most there ever was.
+        /// The number of received gossip messages that have not been handled yet, and its high-water mark.
         var gossipQueued = 0
         var gossipQueuedMost = 0
-        /// Ids of chunked values that nobody waits for.
+        /// A counter for the IDs of transfers, reservations and probes that are not in the request table.
         var transfers: UInt64 = 0
         var ending = Ending()
 
@@ -59,22 +58,22 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// Steps in closing a connection: no new calls, then a goodbye from either side, then the close.
+    /// The progress of a graceful close. The connection first rejects new requests, then exchanges goodbyes, and then closes.
     struct Ending {
         var deadline: Int64?
         var hasSaidGoodbye = false
         var hasHeardGoodbye = false
-        /// The reason is not `duplicate`: the connection closes without waiting for answers.
+        /// Whether the connection closes without waiting for responses, as it does for every reason except `duplicate`.
         var isFinal = false
     }
 
     package let id: ConnectionID
-    /// The authenticated other end.
+    /// The ID of the authenticated remote peer.
     package let peer: PeerID
     package let record: MemberRecord
     package let role: PeerRole
     let channel: any Channel
-    /// Numbers frames under the lock, as the order in which they are sent is decided there. Nil: they are plain.
+    /// Encrypts frames, or is `nil` if they are plain. Frames are numbered under the lock, because it determines their send order.
     package let sealer: FrameSealer?
     private let usesTLS: Bool
     package let limits: ConnectionLimits
@@ -82,7 +81,7 @@ package final class PeerConnection: Sendable {
     package let traffic = LinkTraffic()
     let state: Lock<State>
 
-    /// Event loop only.
+    /// Must be called on the event loop.
     init(
         id: ConnectionID, record: MemberRecord, role: PeerRole = .peer, channel: any Channel, sealer: FrameSealer?, usesTLS: Bool,
         direct: DirectSocket? = nil, clock: ClusterClock, limits: ConnectionLimits
@@ -103,26 +102,26 @@ package final class PeerConnection: Sendable {
         if record.hasLegacyTags { state.withLock { $0.frames = OutboundFrames(hasLegacyTags: true) } }
     }
 
-    /// Whoever is on the path can read what goes over it.
+    /// Whether the traffic is unencrypted, so that it can be read on the network.
     package var isPlain: Bool { sealer == nil && !usesTLS }
 
-    // MARK: Calls
+    // MARK: Requests
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     ///
     /// - Parameters:
-    ///   - nowNanoseconds: monotonic.
-    ///   - deadlineNanoseconds: monotonic; checked every 100 ms.
-    ///   - large: the value when it is above ``WireLimits/chunkBytes``; the request's `chunkedBytes` names its size. It waits until there is
-    ///     room for it, at most until the deadline.
-    ///   - mustSend: for copies of writes: the request is sent even if the calling task has been cancelled, which then only stops waiting. A large
-    ///     value whose turn has not come is not sent.
-    ///   - isLeft: whether the caller has stopped waiting. Of the large values that still wait here then, the latest
-    ///     ``ConnectionLimits/largeBytesMax`` are kept, and the calls of the older ones fail with `overloaded`.
-    ///   - leavesSilent: for calls that another peer can answer as well: it fails with `timedOut` as soon as this peer is silent. Any other call
-    ///     gives a silent peer ``ConnectionLimits/silentMax``.
-    ///   - silenceLimit: Fails the call with `timedOut` sooner than that, if the peer sends nothing for so many nanoseconds.
-    ///   - encode: appends exactly one request with the given id. Runs before this function suspends.
+    ///   - nowNanoseconds: The current monotonic time.
+    ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
+    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. The request's `chunkedBytes` must be its size. The call waits for
+    ///     memory to send it, at most until the deadline.
+    ///   - mustSend: Whether to send the request even if the task is cancelled, as replication requires. Cancellation then only ends the
+    ///     wait, except that a large value that is still waiting for memory is not sent.
+    ///   - isLeft: Returns whether the caller has stopped waiting. The newest ``ConnectionLimits/largeBytesMax`` of such abandoned large
+    ///     values stay queued, and older ones fail with `overloaded`.
+    ///   - leavesSilent: Whether to fail with `timedOut` as soon as the peer is unresponsive, for requests that another peer can serve.
+    ///     Other requests wait ``ConnectionLimits/silentMax`` for an unresponsive peer.
+    ///   - silenceLimit: Fails the call with `timedOut` sooner than that, if the peer sends nothing for this many nanoseconds.
+    ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
         nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds, deadlineNanoseconds: Int64, large: ByteBuffer? = nil,
         mustSend: Bool = false, isLeft: (@Sendable () -> Bool)? = nil, leavesSilent: Bool = false, silenceLimit: Int64? = nil,
@@ -134,7 +133,7 @@ package final class PeerConnection: Sendable {
                 for: large.readableBytes, isKept: mustSend, isLeft: isLeft, deadlineNanoseconds: deadlineNanoseconds)
             if let refusal { return .failure(refusal) }
         }
-        // 0 until the call is registered; written and read under the lock.
+        // The request ID, or 0 until the request is registered. It is written and read under the lock.
         let registered = Atomic<UInt64>(0)
         return await withTaskCancellationHandler {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<Answer, Never>) in
@@ -155,11 +154,11 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// As the other `call`, without a task: `completion` gets the answer once, on the connection's
-    /// event loop, or on the calling thread when nothing was sent.
+    /// A callback-based variant of `call`. `completion` is called once, on the connection's event loop, or on the calling thread if the
+    /// request was not sent.
     ///
-    /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must bound
-    ///   the number of such requests.
+    /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
+    ///   bound the number of such requests.
     package func call(
         nowNanoseconds: Int64, deadlineNanoseconds: Int64, leavesSilent: Bool = false, ignoresRequestLimit: Bool = false,
         completion: @escaping @Sendable (Answer) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
@@ -171,7 +170,7 @@ package final class PeerConnection: Sendable {
         if let refusal { completion(.failure(refusal)) }
     }
 
-    /// Enters a call and what it sends.
+    /// Adds a request to the table and encodes it.
     private func register(
         _ call: PendingCall, _ nowNanoseconds: Int64, _ deadlineNanoseconds: Int64, _ large: ByteBuffer?, mustSend: Bool = false,
         leavesSilent: Bool = false, silenceLimit: SilenceLimit? = nil, ignoresRequestLimit: Bool = false,
@@ -181,7 +180,7 @@ package final class PeerConnection: Sendable {
             guard !state.isClosed, state.ending.deadline == nil else { return (.unreachable, false) }
             if leavesSilent, state.isSilent { return (.timedOut, false) }
             if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds { return (.timedOut, false) }
-            // As if sent long ago: it fails as soon as the peer is silent.
+            // Backdate the request, so that it fails as soon as the peer becomes unresponsive.
             let sent = leavesSilent ? .min : nowNanoseconds
             guard hasRoom(state),
                 let id = state.table.insert(
@@ -194,17 +193,17 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// Sends something that has no answer; a request is encoded with the given id. False: the queue is full, there is no room for the large
-    /// value, or the connection closed or is about to, and nothing was sent.
+    /// Sends a message that has no response. A request must be encoded with the given ID. Returns `false` and sends nothing if the queue is
+    /// full, there is no memory for the large value, or the connection is closing.
     @discardableResult
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let (sent, schedules): (Bool, Bool) = state.withLock { state in
-            // Behind a goodbye the other end reads nothing.
+            // The peer reads nothing after a goodbye.
             guard !state.isClosed, !state.ending.hasSaidGoodbye, hasRoom(state) else { return (false, false) }
-            // Chunks need an id of their own; nobody waits under it.
+            // Chunks need their own ID, even though no response is expected.
             var id: UInt64 = 0
             if let large {
-                // It cannot wait for room: it passes those that do, and may exceed the limit by one value.
+                // This method cannot wait, so the value skips the queue and may exceed the limit by its own size.
                 guard state.room.bytes < limits.largeBytesMax else { return (false, false) }
                 state.transfers &+= 1
                 id = 1 << 63 | state.transfers
@@ -217,8 +216,8 @@ package final class PeerConnection: Sendable {
         return sent
     }
 
-    /// Sends gossip, ahead of calls and values.
-    /// - Returns: how many older messages were dropped for it.
+    /// Sends gossip ahead of requests and values.
+    /// - Returns: The number of messages that were dropped.
     @discardableResult
     package func post(_ gossip: GossipMessage) -> Int {
         let (dropped, schedules): (Int, Bool) = state.withLock { state in
@@ -229,9 +228,9 @@ package final class PeerConnection: Sendable {
         return dropped
     }
 
-    /// Answers a request of the peer. When the queue is full, an answer with a value is replaced by `overloaded`, and answers without one are still
-    /// queued, as they tell what has been done. At twice the limit the peer evidently does not read its answers, and the connection is closed.
-    /// - Parameter large: the value when it is above ``WireLimits/chunkBytes``: only with ``whenRoom(for:answering:isKept:_:)``.
+    /// Sends a response. If the queue is full, a response with a value is replaced by `overloaded`. Others are still queued, because they
+    /// report what was done. At twice the limit, the peer is evidently not reading, and the connection is closed.
+    /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Requires ``whenRoom(for:answering:isKept:_:)``.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, schedules): (Bool, Bool) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
@@ -241,19 +240,19 @@ package final class PeerConnection: Sendable {
             } else {
                 guard state.frames.byteCount < 2 * limits.outboundBytesMax else { return (true, false) }
                 let bringsValue = large != nil || response.value.count > 0
-                // Of a lease to load, the value that is to be replaced can be missing: the lease would be lost.
+                // A `load` response keeps its status and omits only the old value, because otherwise the lease would be lost.
                 var bare = WireResponse(id: response.id, status: response.status == .load ? .load : .overloaded)
                 bare.lease = response.lease
                 state.frames.append(bringsValue ? bare : response)
             }
             return (false, beginFlush(&state))
         }
-        // Not at once: the caller may hold a lock of the store, and closing calls everybody who waits.
+        // Close asynchronously, because the caller may hold a store lock and closing runs the completions of all pending requests.
         if overflows { channel.eventLoop.execute { self.giveUp() } }
         if schedules { scheduleFlush() }
     }
 
-    /// Closes a connection whose other side reads nothing. To the membership this is a timeout, not a crash.
+    /// Closes the connection because the peer is not reading. The membership protocol treats this as a timeout, not as a crash.
     func giveUp() {
         state.withLock { $0.hasGivenUp = true }
         channel.close(promise: nil)
@@ -261,9 +260,9 @@ package final class PeerConnection: Sendable {
 
     var hasGivenUp: Bool { state.withLock { $0.hasGivenUp } }
 
-    // MARK: Answers and ends, called by the channel handler
+    // MARK: Called by the channel handler
 
-    /// Bytes came from the peer. What is sent while they are handled is gathered until ``readEnded()``, which sends it at once. Event loop only.
+    /// Records that bytes arrived. Output is batched from now until ``readEnded()``, which flushes it. Must be called on the event loop.
     func heard() {
         let now = ClusterClock.monotonicNanoseconds
         state.withLock { state in
@@ -276,25 +275,25 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// When bytes last came from the peer.
+    /// When bytes last arrived from the peer.
     package var heardNanoseconds: Int64 { state.withLock { $0.heardNanoseconds } }
 
-    /// Event loop only.
+    /// Must be called on the event loop.
     func readEnded() {
         state.withLock { $0.isReading = false }
         flush()
     }
 
-    /// Confirms a chunk with the next bytes that are sent. Event loop only.
+    /// Acknowledges a received chunk with the next write. Must be called on the event loop.
     func tookChunk() { state.withLock { $0.chunksTaken &+= 1 } }
 
-    /// The peer has confirmed chunks. Event loop only.
+    /// Records that the peer has acknowledged chunks. Must be called on the event loop.
     func chunksTaken(_ count: Int) {
         let now = ClusterClock.monotonicNanoseconds
         state.withLock { $0.window.taken(count, at: now) }
     }
 
-    /// Whether somebody waits for the answer to this request.
+    /// Whether a caller is still waiting for the response to this request.
     func awaits(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
 
     func complete(_ id: UInt64, _ answer: Answer) {
@@ -305,10 +304,10 @@ package final class PeerConnection: Sendable {
         waiter?.resume(returning: answer)
     }
 
-    /// Gossip of one peer that waits for the membership's loop. More is dropped: it may be lost, and a list repairs itself.
+    /// The most gossip messages from one peer that may wait to be handled. Further ones are dropped, because gossip tolerates loss.
     package static let gossipQueuedMax = 64
 
-    /// False: too much waits already; drop the message. Otherwise call ``gossipHandled()`` when it has been handled.
+    /// Returns `false` if the message must be dropped because too many are queued. Otherwise, call ``gossipHandled()`` after handling it.
     func mayQueueGossip() -> Bool {
         state.withLock { state in
             guard state.gossipQueued < Self.gossipQueuedMax else { return false }
@@ -320,14 +319,14 @@ package final class PeerConnection: Sendable {
 
     func gossipHandled() { state.withLock { $0.gossipQueued -= 1 } }
 
-    /// The socket takes nothing more for now.
+    /// Whether the channel is currently unwritable.
     package var isStalled: Bool { state.withLock { $0.stalledSince != nil } }
 
     /// For tests.
     package var gossipQueued: Int { state.withLock { $0.gossipQueued } }
     package var gossipQueuedMost: Int { state.withLock { $0.gossipQueuedMost } }
 
-    /// The caller was cancelled. If it does not wait yet, it will see that itself.
+    /// Cancels a request whose task was cancelled. If it is not registered yet, `call` notices the cancellation after registering it.
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {
         let (waiter, schedules, makesRoom) = state.withLock { state in
             let id = registered.load(ordering: .relaxed)
@@ -340,13 +339,13 @@ package final class PeerConnection: Sendable {
         waiter?.resume(returning: .failure(.cancelled))
     }
 
-    /// For small items and gossip. Large values have a bound of their own, as these do not wait behind them.
+    /// Whether another small item or gossip message fits. Large values are limited separately, because they do not block small items.
     private func hasRoom(_ state: borrowing State) -> Bool {
         state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax
     }
 }
 
-/// What went over one connection since it began, for metrics. Any thread may add.
+/// Thread-safe traffic counters for the lifetime of one connection, used for metrics.
 package final class LinkTraffic: Sendable {
     private let callCount = Atomic<UInt64>(0)
     private let callTime = Atomic<UInt64>(0)

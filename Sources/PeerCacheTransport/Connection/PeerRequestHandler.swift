@@ -1,14 +1,14 @@
 package import PeerCacheCore
 package import PeerCacheProtocol
 
-/// Serves the requests of other peers. Called on event loops: answer at once or hand the work to a task.
+/// Serves the requests that the transport receives. Its methods run on event loops, so they must respond immediately or start a task.
 package protocol PeerRequestHandler: Sendable {
-    /// The request's pointers are valid during the call. Answer with ``PeerConnection/respond(_:large:)`` under its id, unless that is 0.
+    /// Handles a request, whose pointers are valid only during the call. Unless its ID is 0, call ``PeerConnection/respond(_:large:)``.
     func handle(_ request: WireRequest, on connection: PeerConnection)
-    /// The caller of a request no longer waits.
+    /// Called when the peer has cancelled a request.
     func cancelled(requestID: UInt64, on connection: PeerConnection)
     func invalidated(_ invalidation: WireInvalidation, by peer: PeerID)
-    /// Called before others can use the connection, and once more after that: what is posted first arrives before all requests.
+    /// Called twice, before and after the connection is made available. Messages posted in the first call precede all requests.
     func opened(_ connection: PeerConnection)
     func closed(_ connection: PeerConnection)
 }

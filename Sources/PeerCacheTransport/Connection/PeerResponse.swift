@@ -3,46 +3,46 @@ package import PeerCacheCore
 package import PeerCacheProtocol
 package import PeerCacheStore
 
-/// Why a call to a peer did not bring an answer.
+/// The reason why a request to a peer got no response.
 package enum PeerCallError: Error, Hashable, Sendable {
-    /// No answer before the deadline. The request may have been carried out.
+    /// No response arrived before the deadline. The request may have been executed.
     case timedOut
-    /// The connection ended. The request may have been carried out.
+    /// The connection closed. The request may have been executed.
     case closed
-    /// A queue of this connection is full; nothing was sent.
+    /// One of the connection's queues is full. The request was not sent.
     case overloaded
     /// The calling task was cancelled.
     case cancelled
-    /// There is no connection to the peer; nothing was sent.
+    /// There is no connection to the peer. The request was not sent.
     case unreachable
 }
 
-/// An answer, in memory of its own.
+/// The result of `PeerConnection.call`. Unlike `WireResponse`, it owns its memory.
 package struct PeerResponse: Sendable {
     package var status: ResponseStatus
     package var value = ByteBuffer()
     package var ttlMilliseconds: UInt64?
     package var stamp = Stamp.zero
     package var placement: UInt64 = 0
-    /// Number of the last invalidation before this answer; 0: no near copy may be kept.
+    /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
     package var near: UInt64 = 0
-    /// As in ``WireResponse``.
+    /// See ``WireResponse``.
     package var turn: UInt64 { near }
     package var isUnsure: Bool { near != 0 }
-    /// All writes of the answering peer up to this clock have a copy.
+    /// The responding peer has replicated all its writes up to this clock reading.
     package var copiedThrough: UInt64 = 0
-    /// As in ``WireResponse``.
+    /// See ``WireResponse``.
     package var miss: WireMiss?
-    /// Of what is held, in caches that have versions of their source.
+    /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0
-    /// To load the key, with the status `load`.
+    /// For the status `load`, the lease to load the key.
     package var lease: UInt64 { rare?.lease ?? 0 }
-    /// What few answers have, out of the way of those that are copied most.
+    /// Rarely used fields, which are boxed so that common responses stay cheap to copy.
     private var rare: Rare?
 
-    /// For people; usually empty.
+    /// A human-readable message, which is usually empty.
     package var message: String { rare?.message ?? "" }
-    /// Of the value, if they were asked for.
+    /// The value's tags, if they were requested.
     package var tags: ValueTags { rare?.tags ?? .empty }
 
     private final class Rare: Sendable {
@@ -55,7 +55,7 @@ package struct PeerResponse: Sendable {
 
     package init(status: ResponseStatus) { self.status = status }
 
-    /// Copies what the wire's pointers lead to.
+    /// Copies the response out of the decoder's memory.
     init(_ wire: WireResponse) {
         status = wire.status
         if wire.value.count > 0 { value = ByteBuffer(bytes: wire.value) }
@@ -70,7 +70,7 @@ package struct PeerResponse: Sendable {
         rare = Rare(message: String(decoding: wire.message, as: UTF8.self), tags: ValueTags(wire.tags) ?? .empty, lease: wire.lease)
     }
 
-    /// The head of an answer whose value follows in chunks.
+    /// Returns the header to keep while the response's value arrives in chunks.
     func withoutContent() -> PeerResponse {
         var head = self
         (head.value, head.rare) = (ByteBuffer(), tags.isEmpty && lease == 0 ? nil : Rare(message: "", tags: tags, lease: lease))
@@ -78,7 +78,7 @@ package struct PeerResponse: Sendable {
     }
 }
 
-/// Who waits for an answer.
+/// The task or callback that is waiting for a response.
 enum PendingCall: Sendable {
     case task(UnsafeContinuation<Result<PeerResponse, PeerCallError>, Never>)
     case callback(@Sendable (Result<PeerResponse, PeerCallError>) -> Void)

@@ -1,7 +1,7 @@
-/// The requests in flight of one connection: id, deadline, and who waits. A value type under the connection's lock.
+/// Tracks the deadline and the waiter of each request in flight on a `PeerConnection`, whose lock protects it.
 ///
-/// An id is a slot of the table and its generation, so an answer to an earlier user of the slot is recognised and dropped. The table
-/// belongs to one connection: an answer that arrives on another connection can never be taken for one of this.
+/// An ID combines a table index with a generation, so a late response to an earlier request at that index is recognised and dropped. Each
+/// connection has its own table, so a response cannot be matched to a request on another connection.
 package struct RequestTable<Waiter> {
     private enum State {
         case free(next: Int)
@@ -18,12 +18,12 @@ package struct RequestTable<Waiter> {
     private var entries: [Entry] = []
     private var firstFree = -1
     private let countMax: Int
-    /// Requests in flight.
+    /// The number of requests in flight.
     package private(set) var count = 0
 
     package init(countMax: Int) { self.countMax = countMax }
 
-    /// Puts a waiter in under a new id; nil when `countMax` requests are in flight. O(1).
+    /// Adds a waiter and returns its new ID, or `nil` if `countMax` requests are in flight. O(1).
     ///
     /// - Parameter ignoresLimit: Whether to exceed `countMax`. The caller must bound the number of such requests.
     package mutating func insert(
@@ -48,21 +48,21 @@ package struct RequestTable<Waiter> {
         return Self.id(index, entries[index].generation)
     }
 
-    /// Whether somebody waits under this id. O(1).
+    /// Whether a request with this ID is in flight. O(1).
     package func isWaiting(_ id: UInt64) -> Bool {
         guard let index = index(of: id), case .waiting = entries[index].state else { return false }
         return true
     }
 
-    /// Takes the waiter out: answered, failed, or giving up. Nil when nobody waits under this id (late, unknown, repeated).
+    /// Removes and returns the request's waiter, or returns `nil` if the ID is stale, unknown or already completed.
     package mutating func take(_ id: UInt64) -> Waiter? {
         guard let index = index(of: id), case .waiting(let waiter) = entries[index].state else { return nil }
         release(index)
         return waiter
     }
 
-    /// Takes out all whose deadline has passed, and all that were sent before `sentBefore`. O(table).
-    /// - Parameter silence: An unanswered probe. Requests whose ``SilenceLimit`` it exceeds are taken out as well.
+    /// Removes and returns the requests that are past their deadline or were sent before `sentBefore`. O(table).
+    /// - Parameter silence: An unanswered probe. Requests whose ``SilenceLimit`` it exceeds are removed as well.
     package mutating func takeExpired(nowNanoseconds: Int64, sentBefore: Int64, silence: SilenceLimit.Silence? = nil) -> [(
         id: UInt64, waiter: Waiter
     )] {
@@ -84,7 +84,7 @@ package struct RequestTable<Waiter> {
         count > 0 && entries.contains { $0.silenceLimit?.needsProbe(heard: heard, now: now) == true }
     }
 
-    /// Takes out everybody: the connection ended.
+    /// Removes and returns all waiters when the connection closes.
     package mutating func takeAll() -> [Waiter] {
         var all: [Waiter] = []
         for index in entries.indices {
@@ -111,6 +111,6 @@ package struct RequestTable<Waiter> {
         return index
     }
 
-    /// Never 0, which on the wire means that no answer is wanted.
+    /// Returns a nonzero ID, because 0 on the wire means that no response is expected.
     private static func id(_ index: Int, _ generation: UInt32) -> UInt64 { UInt64(generation) << 32 | UInt64(index + 1) }
 }

@@ -2,9 +2,9 @@ package import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
-/// Encrypts what leaves on one connection: Handshake.md, "Frames".
+/// Numbers and encrypts a connection's outbound frames. See Handshake.md, "Frames".
 ///
-/// An object, so that there is one counter: two frames under one number and key would give away what is in both.
+/// This is a class so that the counter cannot be copied. Encrypting two frames with the same number and key would expose both.
 package final class FrameSealer: Sendable {
     private struct State {
         var number: UInt64
@@ -14,10 +14,10 @@ package final class FrameSealer: Sendable {
 
     init(_ first: FrameEpoch, number: UInt64 = 0) { state = Lock(State(number: number, epoch: first)) }
 
-    /// The next number. For tests.
+    /// The number of the next frame, for tests.
     package var number: UInt64 { state.withLock { $0.number } }
 
-    /// Gives frames the next numbers. Call it in the order in which they are sent; the encryption itself may come later.
+    /// Assigns the next numbers to the frames. Calls must be made in send order, but the encryption can happen later.
     package func number(_ frames: consuming ByteBuffer) -> OutgoingFrames {
         let count = frames.frameCount
         let sealing: (epoch: FrameEpoch, number: UInt64) = state.withLock { state in
@@ -31,16 +31,16 @@ package final class FrameSealer: Sendable {
 }
 
 extension FrameSealer? {
-    /// As ``FrameSealer/number(_:)``; nil stands for a connection of plain frames.
+    /// Like ``FrameSealer/number(_:)``. If the sealer is `nil`, the frames stay unencrypted.
     func number(_ frames: consuming ByteBuffer) -> OutgoingFrames {
         guard let self else { return OutgoingFrames(frames: frames, count: 0, sealing: nil) }
         return self.number(frames)
     }
 }
 
-/// Frames that are about to be sent, and may still have to be encrypted.
+/// Frames that a connection has dequeued and numbered, so that they can be encrypted outside its lock.
 package struct OutgoingFrames: Sendable {
-    /// What is sent before them, as it is.
+    /// Bytes to send unchanged before the frames.
     var ahead: ByteBuffer?
     private var frames: ByteBuffer
     private let count: Int
@@ -52,13 +52,13 @@ package struct OutgoingFrames: Sendable {
         self.sealing = sealing
     }
 
-    /// Nothing but bytes that are ready.
+    /// Wraps bytes that need no further encryption.
     init(ready bytes: ByteBuffer) {
         self.init(frames: ByteBuffer(), count: 0, sealing: nil)
         ahead = bytes
     }
 
-    /// The bytes for the socket. Frames are encrypted where they are, unless somebody else has them, too.
+    /// Returns the bytes to write to the socket. The frames are encrypted in place if their buffer is uniquely referenced.
     package consuming func sealed() -> ByteBuffer {
         encrypt()
         guard var all = ahead else { return frames }
@@ -72,7 +72,7 @@ package struct OutgoingFrames: Sendable {
         frames.writeRepeatingByte(0, count: count * AESGCM.tagBytes)
         frames.withUnsafeMutableReadableBytes { bytes in
             guard let start = bytes.baseAddress else { return }
-            // The last one first, as each moves back by the tags of those before it. There is rarely more than one.
+            // Work backwards, because each frame shifts by the tags of the frames before it. There is rarely more than one.
             for index in (0..<count).reversed() {
                 let frame = start + UnsafeRawPointer(start).offset(ofFrame: index), length = end - (frame - start)
                 let target = frame + index * AESGCM.tagBytes
@@ -86,7 +86,7 @@ package struct OutgoingFrames: Sendable {
 }
 
 extension UnsafeRawPointer {
-    /// Of frames in a row, each of which begins with the length of its payload.
+    /// Returns the offset of a frame in a sequence of length-prefixed frames.
     fileprivate func offset(ofFrame index: Int) -> Int {
         (0..<index).reduce(0) { offset, _ in
             offset + 4 + Int(UInt32(bigEndian: loadUnaligned(fromByteOffset: offset, as: UInt32.self)))
@@ -95,7 +95,7 @@ extension UnsafeRawPointer {
 }
 
 extension ByteBuffer {
-    /// Of frames that this process has encoded.
+    /// The number of frames in the buffer. The lengths are not validated, so use this only for locally encoded frames.
     fileprivate var frameCount: Int {
         var count = 0, index = readerIndex
         while let length: UInt32 = getInteger(at: index) {
@@ -106,20 +106,20 @@ extension ByteBuffer {
     }
 }
 
-/// Decrypts what arrives on one connection, in order: Handshake.md, "Frames".
+/// Decrypts a connection's inbound frames in order, for `FrameSplitter`. See Handshake.md, "Frames".
 package struct FrameOpener: Sendable {
-    /// Memory for larger frames is not kept.
+    /// The largest payload buffer that is kept for reuse.
     private static let keptBytesMax = 64 * 1024
 
     private var number: UInt64
     private var epoch: FrameEpoch
-    /// The last payload. Its memory takes the next one, unless somebody still has it.
+    /// The last payload. Its storage is reused for the next frame if it is uniquely referenced.
     private var payload = ByteBuffer()
 
     init(_ first: FrameEpoch, number: UInt64 = 0) { (self.number, epoch) = (number, first) }
 
-    /// - Parameter sealed: ciphertext and tag, of a length that is allowed.
-    /// - Throws: `.notAuthentic` for what is not the next frame as it was sent.
+    /// - Parameter sealed: The ciphertext and tag, whose length the caller has validated.
+    /// - Throws: `.notAuthentic` unless this is the next frame and it is unmodified.
     mutating func open(_ sealed: ByteBuffer) throws(WireError) -> ByteBuffer {
         let number = number, epoch = epoch.reaching(number), count = sealed.readableBytes - AESGCM.tagBytes
         self.epoch = epoch
@@ -137,8 +137,8 @@ package struct FrameOpener: Sendable {
     }
 }
 
-/// An encrypted frame.
+/// The size limits of an encrypted frame.
 enum SealedFrame {
-    /// Behind the length field. The shortest frame has a clock and nothing else.
+    /// The valid values of the length field. The shortest frame contains only a clock reading.
     static let lengths = WireEncoder.headerBytes - 4 + AESGCM.tagBytes...WireLimits.frameBytesMax + AESGCM.tagBytes
 }

@@ -2,9 +2,9 @@ package import NIOCore
 internal import PeerCacheCore
 package import PeerCacheProtocol
 
-/// Puts values together that travel in chunks. Confined to the connection's event loop.
+/// Reassembles values that arrive in chunks. `PeerChannelHandler` owns it, and uses it only on the connection's event loop.
 ///
-/// Memory grows with what arrives, never with what was announced; count, bytes and time are bounded.
+/// Memory is allocated as chunks arrive, not for the announced size. The number, total size and duration of assemblies are limited.
 package struct ValueAssembly {
     package enum Header {
         case request(StoredRequest)
@@ -33,7 +33,7 @@ package struct ValueAssembly {
 
     package init(limits: ConnectionLimits) { self.limits = limits }
 
-    /// Begins a value of `bytes` bytes. False: refused, its chunks will be ignored.
+    /// Starts assembling a value of `bytes` bytes. Returns `false` if the value is rejected, in which case its chunks are ignored.
     package mutating func begin(id: UInt64, header: Header, bytes: UInt64, nowNanoseconds: Int64) -> Bool {
         guard let bytes = Int(exactly: bytes), bytes > 0, bytes <= limits.valueBytesMax else { return false }
         let part = Part(id: id, header: header, bytes: bytes, startedNanoseconds: nowNanoseconds)
@@ -44,7 +44,7 @@ package struct ValueAssembly {
         return true
     }
 
-    /// Adds a chunk and returns the value when it is whole. A chunk of a value that was refused or has timed out is ignored.
+    /// Adds a chunk, and returns the value once it is complete. Chunks of rejected or expired values are ignored.
     package mutating func add(_ chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) throws(WireError) -> Complete? {
         guard let index = index(id: id, isResponse: isResponse) else { return nil }
         guard chunk.count <= WireLimits.chunkBytes, chunk.count <= parts[index].bytes - parts[index].value.readableBytes else {
@@ -57,7 +57,7 @@ package struct ValueAssembly {
         return Complete(id: id, header: part.header, value: part.value)
     }
 
-    /// Drops the value of a caller that gave up. A copy of a write is not the caller's to withdraw.
+    /// Drops the value of a cancelled request. Replicated writes are kept, because they must be applied even if the caller gives up.
     package mutating func cancel(id: UInt64) {
         remove { part in
             guard case .request(let request) = part.header else { return false }
@@ -65,7 +65,7 @@ package struct ValueAssembly {
         }
     }
 
-    /// Drops answers by their ids.
+    /// Drops the partial responses whose IDs match the condition.
     package mutating func dropAnswers(where condition: (UInt64) -> Bool) { remove { $0.isResponse && condition($0.id) } }
 
     package mutating func expire(nowNanoseconds: Int64) {
@@ -84,14 +84,14 @@ package struct ValueAssembly {
     private func index(id: UInt64, isResponse: Bool) -> Int? { parts.firstIndex { $0.id == id && $0.isResponse == isResponse } }
 }
 
-/// A request in memory of its own, while its value is on the way.
+/// A copy of a request's header, which `ValueAssembly` keeps while the value arrives in chunks.
 package struct StoredRequest {
     private let cache: [UInt8]
     private let key: [UInt8]
     private let trace: [UInt8]
     private let tags: [UInt8]
     var kind: RequestKind { fields.kind }
-    /// Everything else; its pointers are outdated.
+    /// The remaining fields. Its pointers are cleared, because they are no longer valid.
     private let fields: WireRequest
 
     package init(_ request: WireRequest) {
@@ -109,7 +109,7 @@ package struct StoredRequest {
         self.fields = fields
     }
 
-    /// The request again, with its value; valid during the call.
+    /// Calls `body` with the reconstructed request and its value. The request's pointers are valid only during the call.
     package func withRequest(value: ByteBuffer, _ body: (WireRequest) -> Void) {
         cache.withUnsafeBytes { cache in
             key.withUnsafeBytes { key in

@@ -1,18 +1,18 @@
-/// A secret setting that cannot be used, and why. The message names the setting and the allowed range, never the secret.
+/// An error for an invalid security setting. The message names the setting and its allowed range, but never contains the secret.
 package struct SecurityConfigurationError: Error, Sendable, Hashable, CustomStringConvertible {
     package var message: String
 
     package var description: String { message }
 }
 
-/// The secret that the peers of a cluster share. Its bytes appear in no description.
+/// The secret with which the peers of a cluster authenticate each other. Its bytes never appear in descriptions.
 ///
-/// Use 32 random bytes: a recorded handshake lets anybody test guesses offline, so a password is as weak here as anywhere.
+/// Use 32 random bytes rather than a password, because a recorded handshake allows offline guessing.
 package struct ClusterSecret: Sendable, Redacted {
     package static let byteCountMin = 16
     let key: SecretBytes
 
-    /// - Throws: ``SecurityConfigurationError`` for fewer than 16 bytes.
+    /// - Throws: ``SecurityConfigurationError`` if there are fewer than 16 bytes.
     package init(_ bytes: [UInt8]) throws(SecurityConfigurationError) {
         guard bytes.count >= Self.byteCountMin else {
             throw SecurityConfigurationError(
@@ -22,8 +22,8 @@ package struct ClusterSecret: Sendable, Redacted {
         key = SecretBytes(bytes)
     }
 
-    /// The text's UTF-8 bytes are the secret.
-    /// - Throws: also for white space around it: one peer would have it and another not.
+    /// Uses the text's UTF-8 bytes as the secret.
+    /// - Throws: If the text is too short, or has leading or trailing whitespace, which other peers might have trimmed.
     package init(_ text: String) throws(SecurityConfigurationError) {
         guard text.first?.isWhitespace != true, text.last?.isWhitespace != true else {
             throw SecurityConfigurationError(
@@ -34,30 +34,30 @@ package struct ClusterSecret: Sendable, Redacted {
         try self.init(Array(text.utf8))
     }
 
-    /// A key that HKDF made of another one.
+    /// Wraps a key that was derived with HKDF.
     init(derived key: SecretBytes) { self.key = key }
 
-    /// What stands in for a secret where there is none. Everything derived from it is public.
+    /// The placeholder for when no secret is configured. Everything derived from it is public.
     static let empty = ClusterSecret(derived: SecretBytes([]))
 
-    /// HKDF-SHA256 without salt. O(bytes).
+    /// Derives a key with unsalted HKDF-SHA256. O(bytes).
     func derive(_ label: String, _ name: String = "", byteCount: Int) -> SecretBytes {
         SecretBytes([]).authenticate(key).expand(keyInfo(label, name), byteCount: byteCount)
     }
 
-    /// The first 8 bytes of the derived key: a public name for a secret, or for a secret together with a cluster.
+    /// Returns the first 8 bytes of the derived key, as a public identifier for the secret or for the secret and a cluster.
     func tag(_ label: String, _ name: String = "") -> UInt64 { derive(label, name, byteCount: 8).bigEndianPrefix }
 }
 
-/// The secrets of one peer: it dials with `current` and accepts all of them, chosen by key id. More than one only while rotating:
-/// accept the new one everywhere, make it current everywhere, drop the old one.
+/// A peer's secrets. It dials with `current` and accepts any of them, selected by key ID. Several are needed only for rotation, in which
+/// all peers first accept the new secret, then make it current, and finally drop the old one.
 package struct KeyRing: Sendable, Redacted {
     package static let acceptingMax = 3
     package let current: ClusterSecret
     package let accepting: [ClusterSecret]
 
-    /// - Parameter accepting: at most 3, in any order; `current` need not be repeated, and may be.
-    /// - Throws: ``SecurityConfigurationError`` for more than 3.
+    /// - Parameter accepting: Up to three secrets, in any order. They may include `current`, but do not have to.
+    /// - Throws: ``SecurityConfigurationError`` if there are more than three.
     package init(current: ClusterSecret, accepting: [ClusterSecret] = []) throws(SecurityConfigurationError) {
         guard accepting.count <= Self.acceptingMax else {
             throw SecurityConfigurationError(
@@ -68,14 +68,14 @@ package struct KeyRing: Sendable, Redacted {
     }
 }
 
-/// How peers prove that they belong together.
+/// How peers authenticate each other in the handshake.
 package enum HandshakeSecurity: Sendable {
-    /// Proves nothing: the same messages with an empty secret, no X25519 and MACs of zeros. For loopback, tests, and inside mutual TLS.
+    /// No authentication. The secret is empty, X25519 is skipped and the MACs are zero. Used on loopback, in tests and inside mutual TLS.
     case insecure
     case sharedSecret(KeyRing)
 }
 
-/// For types that hold key bytes: neither `print`, `dump` nor a crash report shows what is inside.
+/// Hides the contents of a type that holds key material from `print`, `dump` and crash reports.
 package protocol Redacted: CustomStringConvertible, CustomDebugStringConvertible, CustomReflectable {}
 
 extension Redacted {
@@ -84,8 +84,8 @@ extension Redacted {
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 }
 
-/// The info of every HKDF call: "peercache/1", then label and name, each after its length (4 bytes, big-endian), then `suffix`. The lengths
-/// keep ("a", "bc") apart from ("ab", "c").
+/// Builds the HKDF info: "peercache/1", the label and the name, each prefixed with its 4-byte big-endian length, and then `suffix`. The
+/// lengths distinguish ("a", "bc") from ("ab", "c").
 func keyInfo(_ label: String, _ name: String, suffix: some Sequence<UInt8> = EmptyCollection()) -> [UInt8] {
     var info = Array("peercache/1".utf8)
     for part in [label, name] {

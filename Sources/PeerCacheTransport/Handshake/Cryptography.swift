@@ -6,8 +6,8 @@ internal import Crypto
 internal import CLibcrypto
 #endif
 
-/// The algorithms that peers need. Apple's systems bring them in CryptoKit, others in OpenSSL's libcrypto. With the trait `SwiftCrypto` they come
-/// from swift-crypto, which has the interface of CryptoKit.
+/// The cryptographic primitives that peers use. They come from CryptoKit on Apple platforms and from OpenSSL's libcrypto elsewhere. The
+/// `SwiftCrypto` trait replaces libcrypto with swift-crypto, which has the same API as CryptoKit.
 package enum Cryptography {}
 
 #if canImport(CryptoKit) || SwiftCrypto
@@ -28,12 +28,12 @@ extension Cryptography {
         let ours = privateKey.withUnsafeBytes { try? Curve25519.KeyAgreement.PrivateKey(rawRepresentation: $0) }
         let theirs = try? Curve25519.KeyAgreement.PublicKey(rawRepresentation: Array(publicKey))
         guard let ours, let theirs, let shared = try? ours.sharedSecretFromKeyAgreement(with: theirs) else { return nil }
-        // CryptoKit refuses to make a secret of zeros, swift-crypto hands it out.
+        // CryptoKit rejects an all-zero shared secret, but swift-crypto returns it.
         return shared.withUnsafeBytes { $0.reduce(0, |) == 0 ? nil : SecretBytes($0) }
     }
 }
 
-/// AES-256-GCM under one key.
+/// AES-256-GCM with a fixed key, which `FrameEpoch` uses to encrypt or decrypt frames.
 struct AESGCM: ~Copyable {
     static let tagBytes = 16
     private let key: SymmetricKey
@@ -72,7 +72,7 @@ struct AESGCM: ~Copyable {
 }
 #else
 extension Cryptography {
-    /// - Throws: ``SecurityConfigurationError`` if the system has no libcrypto. Nothing else here works then.
+    /// - Throws: ``SecurityConfigurationError`` if libcrypto is unavailable, in which case no other function here may be used.
     static func check() throws(SecurityConfigurationError) {
         guard let problem = peercache_libcrypto_problem() else { return }
         throw SecurityConfigurationError(
@@ -101,12 +101,13 @@ extension Cryptography {
         }
     }
 
-    /// A peer must not go on with a hash or key of zeros. Whatever the input is, these fail only without memory, or without ``check()``.
+    /// Traps on failure, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. It occurs only if
+    /// memory runs out or ``check()`` was skipped.
     private static func need(_ succeeded: Bool) {
         if !succeeded { preconditionFailure("libcrypto has no memory") }
     }
 
-    /// 32 bytes each. Nil for a public key that makes the shared secret zero.
+    /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would make it zero.
     static func x25519(_ privateKey: SecretBytes, _ publicKey: some Collection<UInt8>) -> SecretBytes? {
         let publicKey = Array(publicKey)
         guard privateKey.count == 32, publicKey.count == 32 else { return nil }
@@ -118,10 +119,10 @@ extension Cryptography {
     }
 }
 
-/// AES-256-GCM under one key, with all that libcrypto can prepare for it.
+/// AES-256-GCM with a fixed key and a reusable libcrypto context, which `FrameEpoch` uses to encrypt or decrypt frames.
 struct AESGCM: ~Copyable {
     static let tagBytes = 16
-    /// Nil without memory: it then encrypts and decrypts nothing, and the connection ends.
+    /// `nil` if allocation failed. Every operation then fails, which closes the connection.
     private let cipher: UnsafeMutableRawPointer?
 
     init(key: SecretBytes, encrypts: Bool) { cipher = key.withUnsafeBytes { peercache_aes_gcm_new($0.baseAddress, encrypts) } }
@@ -129,9 +130,9 @@ struct AESGCM: ~Copyable {
     deinit { peercache_aes_gcm_free(cipher) }
 
     /// - Parameters:
-    ///   - nonce: 12 bytes, never the same twice.
-    ///   - output: where the encrypted payload goes, and a tag behind it. May be the place of the payload. If encrypting fails it gets zeros, which
-    ///     the other end refuses.
+    ///   - nonce: 12 bytes that must never be reused.
+    ///   - output: Receives the ciphertext and then the tag. It may be the payload's own address. If encryption fails, it is filled with
+    ///     zeros, which the receiver rejects.
     func seal(
         _ payload: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer
@@ -141,9 +142,9 @@ struct AESGCM: ~Copyable {
     }
 
     /// - Parameters:
-    ///   - sealed: what ``seal(_:nonce:authenticating:to:)`` wrote.
-    ///   - output: where the payload goes.
-    /// - Returns: false if it is not authentic; `output` has no meaning then.
+    ///   - sealed: The output of ``seal(_:nonce:authenticating:to:)``.
+    ///   - output: Receives the plaintext.
+    /// - Returns: `false` if authentication fails, in which case `output` must not be used.
     func open(
         _ sealed: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer

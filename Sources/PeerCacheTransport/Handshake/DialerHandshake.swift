@@ -1,8 +1,8 @@
 package import PeerCacheCore
 
-/// The dialer's side: send ``hello``, read one answer, send the finish it gives. Frames may follow the finish at once.
+/// The dialer's side of the handshake. Send ``hello``, read one answer, and send the resulting finish. Frames may follow immediately.
 package struct DialerHandshake: Sendable {
-    /// 128 bytes to send first.
+    /// The 128 bytes to send first.
     package var hello: [UInt8] { message.bytes }
 
     private let configuration: HandshakeConfiguration
@@ -11,8 +11,8 @@ package struct DialerHandshake: Sendable {
     private var isEnded = false
 
     /// - Parameters:
-    ///   - expecting: who should be at this address; nil for anybody. Another peer is not an error.
-    ///   - entropy: from the operating system; tests pass their own.
+    ///   - expecting: The peer that should be at this address, or `nil` for any. Reaching a different peer is not an error.
+    ///   - entropy: The source of randomness. Tests pass their own.
     package init(
         _ configuration: HandshakeConfiguration, expecting: PeerID?, entropy source: HandshakeEntropy.Source = HandshakeEntropy.system
     ) {
@@ -25,11 +25,11 @@ package struct DialerHandshake: Sendable {
             expected: expecting ?? .none)
     }
 
-    /// Checks the listener's proof. One answer per handshake: a second call throws `.outOfOrder`, whatever the first one gave.
-    /// - Parameter bytes: 128 bytes as received.
-    /// - Returns: 32 bytes to send, and who is at the other end.
-    /// - Throws: ``HandshakeError``; send nothing more and close.
-    /// - Complexity: one X25519 agreement and seven HMACs; no waiting.
+    /// Verifies the listener's answer. A second call throws `.outOfOrder`, regardless of the first call's result.
+    /// - Parameter bytes: The 128 bytes received.
+    /// - Returns: The 32 bytes to send, and the result that identifies the listener.
+    /// - Throws: ``HandshakeError``, after which the caller must close the connection without sending anything.
+    /// - Complexity: One X25519 agreement and seven HMACs. It does not block.
     package mutating func handle(answer bytes: [UInt8]) throws(HandshakeError) -> (finish: [UInt8], result: HandshakeResult) {
         guard !isEnded else { throw .outOfOrder }
         isEnded = true
@@ -64,6 +64,6 @@ package struct DialerHandshake: Sendable {
 }
 
 extension Collection<UInt8> {
-    /// For bytes that are no secret: stops at the first difference.
+    /// Whether all bytes are zero. This does not take constant time, so do not use it for secrets.
     var isZero: Bool { allSatisfy { $0 == 0 } }
 }

@@ -1,6 +1,6 @@
 package import PeerCacheCore
 
-/// What a peer brings to every handshake. Made once: deriving the key ids costs a few HKDF calls.
+/// The local settings for all of a peer's handshakes. It is created once, because deriving the key IDs takes several HKDF calls.
 package struct HandshakeConfiguration: Sendable {
     package static let clusterBytesMax = 128
 
@@ -8,17 +8,17 @@ package struct HandshakeConfiguration: Sendable {
     package let me: PeerID
     /// The role that this process states when it dials. Only peers listen.
     package let role: PeerRole
-    /// Wire versions we speak; the highest common one is used.
+    /// The supported wire versions. The highest version that both sides support is used.
     package let versions: ClosedRange<UInt16>
-    /// How this side can encrypt frames: `.aes256GCM`, or empty without a secret.
+    /// The frame ciphers that this side supports: `.aes256GCM`, or none if there is no secret.
     package let ciphers: FrameCiphers
-    /// Number of the first frame in both directions. Only tests change it, to be near a change of keys.
+    /// The number of the first frame in each direction. Only tests change it, to start close to a key rotation.
     package var firstFrame: UInt64 = 0
-    /// The first is the one to dial with. Never empty.
+    /// The accepted secrets. There is at least one, and the first is used for dialling.
     let candidates: [Candidate]
     let isInsecure: Bool
 
-    /// A secret with what a hello says about it.
+    /// A secret and the identifiers that refer to it in a hello.
     struct Candidate: Sendable {
         let secret: ClusterSecret
         let keyID: UInt64
@@ -32,9 +32,9 @@ package struct HandshakeConfiguration: Sendable {
     }
 
     /// - Parameters:
-    ///   - cluster: 1...128 bytes of UTF-8.
-    ///   - me: not ``PeerID/none``.
-    /// - Throws: ``SecurityConfigurationError`` when one of these is out of bounds.
+    ///   - cluster: The cluster name, 1...128 bytes of UTF-8.
+    ///   - me: This peer's ID, which must not be ``PeerID/none``.
+    /// - Throws: ``SecurityConfigurationError`` if either is invalid.
     package init(
         cluster: String, security: HandshakeSecurity, me: PeerID, role: PeerRole = .peer, versions: ClosedRange<UInt16> = 1...1,
         ciphers: FrameCiphers = .aes256GCM
@@ -63,25 +63,25 @@ package struct HandshakeConfiguration: Sendable {
     }
 }
 
-/// The random part of one handshake on one side. Never used twice.
+/// The nonce and the ephemeral key of one side of a handshake. They must never be reused.
 package struct HandshakeEntropy: Sendable, Redacted {
     /// 32 bytes.
     let nonce: [UInt8]
-    /// 32 bytes; nil without a secret.
+    /// 32 bytes, or `nil` if there is no secret.
     let privateKey: SecretBytes?
-    /// 32 bytes; zeros without a key.
+    /// 32 bytes, which are all zero if there is no private key.
     let publicKey: [UInt8]
 
-    /// Makes the random part of a handshake; the argument says whether an X25519 key is needed. Called only once the work is due.
+    /// Generates the entropy for a handshake, including an X25519 key if `withKey` is set. It is called only when the result is needed.
     package typealias Source = @Sendable (_ withKey: Bool) -> HandshakeEntropy
 
-    /// From the operating system.
+    /// The source that uses the operating system's random number generator.
     package static let system: Source = { withKey in
         var generator = SystemRandomNumberGenerator()
         return HandshakeEntropy(using: &generator, withKey: withKey)
     }
 
-    /// From a generator of the caller's, for tests that repeat.
+    /// Draws from the given generator, which lets tests be reproducible.
     package init(using generator: inout some RandomNumberGenerator, withKey: Bool) {
         nonce = Self.randomBytes(from: &generator).withUnsafeBytes { Array($0) }
         privateKey = withKey ? Self.randomBytes(from: &generator) : nil
@@ -99,19 +99,19 @@ package struct HandshakeEntropy: Sendable, Redacted {
     }
 }
 
-/// How a handshake ended.
+/// The result of a successful handshake, from which the channel handler sets up the connection.
 package struct HandshakeResult: Sendable {
-    /// The other side, proved unless the handshake was insecure. May be our own id: of this process, or of another one that was cloned.
+    /// The remote ID, authenticated unless the handshake was insecure. It is our own ID if we reached this process or a clone of it.
     package let peer: PeerID
     package let role: PeerRole
-    /// Highest version both speak.
+    /// The highest version that both sides support.
     package let version: UInt16
-    /// Nil in an insecure handshake: keys that anybody can compute must not look like keys.
+    /// `nil` after an insecure handshake, so that publicly computable values cannot be mistaken for keys.
     package let frameKeys: FrameKeys?
     let firstFrame: UInt64
 }
 
-/// One 256-bit key per direction: where the keys of its frames begin.
+/// The initial 256-bit secrets from which the frame keys of each direction are derived.
 package struct FrameKeys: Sendable, Redacted {
     package let dialerToListener: SecretBytes
     package let listenerToDialer: SecretBytes
@@ -119,7 +119,7 @@ package struct FrameKeys: Sendable, Redacted {
 }
 
 extension HandshakeResult {
-    /// What encrypts and decrypts all frames of the connection; nil without a secret. Ask once, as both begin with the first frame.
+    /// Returns the connection's sealer and opener, or `nil` without a secret. Call this only once, because both start at the first frame.
     package func frameCipher(isDialer: Bool) -> (sealer: FrameSealer, opener: FrameOpener)? {
         guard let frameKeys else { return nil }
         let out = isDialer ? frameKeys.dialerToListener : frameKeys.listenerToDialer
@@ -131,16 +131,16 @@ extension HandshakeResult {
     }
 }
 
-/// Why a handshake failed. The connection is closed and nothing else is told to the other side.
+/// The reason why a handshake failed. The connection is closed without sending any details to the other side.
 package enum HandshakeError: Error, Hashable, Sendable {
-    /// The listener refused our hello. Not proved: anybody on the path can say so.
+    /// The listener rejected the hello. The reason is unauthenticated, so an attacker on the network can forge it.
     case refused(HandshakeRefusal)
-    /// Wrong size, magic or field.
+    /// A message has the wrong size or magic, or an invalid field.
     case malformed
-    /// The MAC is wrong: another secret, or a changed, replayed or redirected message.
+    /// The MAC is wrong, because the secrets differ or a message was modified, replayed or redirected.
     case wrongProof
     /// The X25519 key makes the shared secret zero.
     case lowOrderPoint
-    /// A message that is not due.
+    /// A message arrived in the wrong state.
     case outOfOrder
 }

@@ -1,21 +1,21 @@
 internal import PeerCacheCore
 
-/// Sizes of the three messages in bytes. Both ends read exactly this much and no more: the next byte is the first of a frame.
+/// The sizes of the three handshake messages, in bytes. Each side reads exactly this much, because any further bytes belong to frames.
 package enum HandshakeSize {
     package static let hello = 128
     package static let answer = 128
     package static let finish = 32
 }
 
-/// What a peer is to the others.
+/// The role that a process declares in the handshake, which determines the messages that it may send.
 package enum PeerRole: UInt8, Sendable, Hashable {
-    /// Holds slots and takes part in gossip.
+    /// A member, which holds slots and takes part in gossip.
     case peer = 1
-    /// Gets, sets and removes, holds nothing, is in no member table.
+    /// A client that reads, writes and removes values. It holds no slots and is not in the member table.
     case observer = 2
 }
 
-/// Algorithms that can encrypt frames, one bit each, as offered in a hello. An answer carries the one chosen or zero.
+/// A bit set of frame encryption algorithms. A hello lists the supported ones, and the answer contains the chosen one or none.
 package struct FrameCiphers: OptionSet, Sendable, Hashable {
     package var rawValue: UInt8
 
@@ -24,29 +24,29 @@ package struct FrameCiphers: OptionSet, Sendable, Hashable {
     package static let aes256GCM = FrameCiphers(rawValue: 1)
 }
 
-/// Why a hello was refused. Not proved: anybody on the network path can forge it, so little may depend on it.
+/// The reason why a hello was rejected. It is unauthenticated and can be forged, so nothing important may depend on it.
 package enum HandshakeRefusal: UInt8, Sendable, Hashable {
-    /// The listener does not know the key id.
+    /// The listener does not know the key ID.
     case secret = 2
     case cluster = 3
-    /// The two version ranges or offers of ciphers have nothing in common.
+    /// The two sides have no version or no cipher in common.
     case version = 4
-    // 5 meant something to earlier versions.
-    /// The listener wants TLS, and the dialer does not speak it.
+    // The value 5 is reserved, because older protocol versions use it.
+    /// The listener requires TLS, but the dialer does not use it.
     case encryption = 6
-    /// The dialer's certificate has no name that the listener accepts.
+    /// The listener accepts none of the names in the dialer's certificate.
     case certificate = 7
 }
 
-/// First message. A view of 128 bytes, all integers big-endian:
+/// The first handshake message, which the dialer sends. It has 128 bytes and big-endian integers. The fields and their sizes are:
 ///
-/// magic 8, version low 2, high 2, role 1, ciphers offered 1, zero 2, key id 8, cluster tag 8, nonce 32, X25519 key 32, id 16,
-/// id expected 16 (zero: any). The zero bytes are reserved: proved like the rest, otherwise ignored, so a later version may use them.
+/// magic 8, lowest version 2, highest version 2, role 1, offered ciphers 1, zero 2, key ID 8, cluster tag 8, nonce 32, X25519 key 32, ID
+/// 16, expected ID 16 (zero for any). The zero bytes are reserved for later versions. They are authenticated but otherwise ignored.
 struct HelloMessage: Sendable {
     static let magic: [UInt8] = Array("PCACHE/1".utf8)
     let bytes: [UInt8]
 
-    /// Nil unless there are 128 bytes that begin with the magic.
+    /// Returns `nil` unless there are exactly 128 bytes that start with the magic.
     init?(_ bytes: [UInt8]) {
         guard bytes.count == HandshakeSize.hello, bytes[..<8] == Self.magic[...] else { return nil }
         self.bytes = bytes
@@ -54,7 +54,7 @@ struct HelloMessage: Sendable {
 
     /// - Parameters:
     ///   - nonce: 32 bytes.
-    ///   - publicKey: 32 bytes; zero without a secret.
+    ///   - publicKey: 32 bytes, which are all zero if there is no secret.
     init(
         versions: ClosedRange<UInt16>, role: PeerRole, ciphers: FrameCiphers, keyID: UInt64, clusterTag: UInt64, nonce: [UInt8],
         publicKey: [UInt8], id: PeerID, expected: PeerID
@@ -76,7 +76,7 @@ struct HelloMessage: Sendable {
 
     var versionLow: UInt16 { bytes.bigEndian(at: 8) }
     var versionHigh: UInt16 { bytes.bigEndian(at: 10) }
-    /// Nil for a role of a later version.
+    /// `nil` if the role is unknown, as it may be if the dialer runs a later version.
     var role: PeerRole? { PeerRole(rawValue: bytes[12]) }
     var ciphers: FrameCiphers { FrameCiphers(rawValue: bytes[13]) }
     var keyID: UInt64 { bytes.bigEndian(at: 16) }
@@ -87,16 +87,15 @@ struct HelloMessage: Sendable {
     var expected: PeerID { bytes.peerID(at: 112) }
 }
 
-/// Second message. A view of 128 bytes, all integers big-endian:
+/// The second handshake message, which the listener sends. It has 128 bytes and big-endian integers. The fields and their sizes are:
 ///
-/// status 1 (1: accepted, else a ``HandshakeRefusal`` and 127 zeros), version 2, cipher 1, zero 4, key id 8, nonce 32, X25519 key 32, id 16,
-/// MAC 32 (zero without a secret).
+/// status 1, version 2, cipher 1, zero 4, key ID 8, nonce 32, X25519 key 32, ID 16, MAC 32 (zero without a secret). The status is 1 if the
+/// hello was accepted. Otherwise, it is a ``HandshakeRefusal`` followed by 127 zeros.
 struct AnswerMessage: Sendable {
     static let accepted: UInt8 = 1
     static let bytesBeforeMAC = 96
     private(set) var bytes: [UInt8]
 
-    /// Nil unless there are 128 bytes.
     init?(_ bytes: [UInt8]) {
         guard bytes.count == HandshakeSize.answer else { return nil }
         self.bytes = bytes
@@ -107,7 +106,7 @@ struct AnswerMessage: Sendable {
         bytes[0] = refusal.rawValue
     }
 
-    /// An accepting answer with a MAC of zeros.
+    /// Creates an answer that accepts the hello. Its MAC is initially zero.
     init(version: UInt16, cipher: FrameCiphers, keyID: UInt64, nonce: [UInt8], publicKey: [UInt8], id: PeerID) {
         var bytes = [Self.accepted]
         bytes.reserveCapacity(HandshakeSize.answer)

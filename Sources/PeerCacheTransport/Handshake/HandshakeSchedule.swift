@@ -1,17 +1,17 @@
-/// Transcript, keys and MACs of one handshake, equal on both sides when both saw the same messages.
+/// The key schedule, with which both sides derive a handshake's keys and MACs. The results match only if both saw the same messages.
 ///
 /// ```
 /// th  = SHA-256(hello ‖ answer without its MAC)
 /// prk = HKDF-Extract(salt: hello's nonce ‖ answer's nonce, secret ‖ X25519 shared);   key(x) = HKDF-Expand(prk, info(x, cluster) ‖ th)
 /// ```
-/// Everything either side said is in `th`, so a stripped version, another expected id or a swapped half shows in every key.
+/// `th` covers both messages, so downgrading the version, changing the expected ID or swapping in another message changes every key.
 struct HandshakeSchedule: Sendable, Redacted {
     private let transcript: [UInt8]
     private let pseudoRandomKey: SecretBytes
     private let cluster: String
 
-    /// - Parameter answer: its MAC is not looked at.
-    /// - Throws: `.lowOrderPoint` for a public key that cannot be used.
+    /// - Parameter answer: The listener's answer. Its MAC is ignored.
+    /// - Throws: `.lowOrderPoint` if the public key is unusable.
     init(
         secret: ClusterSecret, cluster: String, hello: HelloMessage, answer: AnswerMessage, privateKey: SecretBytes,
         publicKey: ArraySlice<UInt8>
@@ -30,16 +30,16 @@ struct HandshakeSchedule: Sendable, Redacted {
         key("dialer").authenticate(SecretBytes(transcript), SecretBytes(listenerMAC))
     }
 
-    /// 32 bytes.
+    /// Returns the listener's 32-byte MAC.
     func listenerMAC() -> [UInt8] { expectedListenerMAC().withUnsafeBytes { Array($0) } }
 
-    /// 32 bytes.
+    /// Returns the dialer's 32-byte MAC.
     func dialerMAC(after listenerMAC: ArraySlice<UInt8>) -> [UInt8] { expectedDialerMAC(after: listenerMAC).withUnsafeBytes { Array($0) } }
 
-    /// Constant time.
+    /// Verifies the listener's MAC in constant time.
     func isListenerMAC(_ mac: ArraySlice<UInt8>) -> Bool { mac.isEqual(inConstantTime: expectedListenerMAC()) }
 
-    /// Constant time.
+    /// Verifies the dialer's MAC in constant time.
     func isDialerMAC(_ mac: [UInt8], after listenerMAC: ArraySlice<UInt8>) -> Bool {
         mac.isEqual(inConstantTime: expectedDialerMAC(after: listenerMAC))
     }

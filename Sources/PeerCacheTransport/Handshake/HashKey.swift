@@ -1,18 +1,18 @@
 package import PeerCacheCore
 
-/// What decides which peer holds which key, apart from the members: the root of every cache's hash secret.
+/// The root from which every cache's hash secret is derived. Together with the member list, it determines which peers hold a key.
 ///
-/// Made from the cluster name and the cluster's first secret, and kept when the secret changes, so that a rotation moves no key.
+/// It is derived from the cluster name and the cluster's first secret. It stays the same when the secret is rotated, so that no keys move.
 package struct HashKey: Sendable, Redacted {
     private let secret: ClusterSecret
-    /// Public: peers compare it and refuse each other if it differs. Tells nothing about the key.
+    /// A public identifier that reveals nothing about the key. Peers reject each other if their fingerprints differ.
     package let fingerprint: UInt64
 
     /// - Parameters:
-    ///   - hashKey: 16 bytes or more, for a ring the bytes of the first secret ever used; nil: the one configured secret. Without a secret it
-    ///     may stay nil; hashes then depend on the cluster's name alone, and whoever chooses keys can aim them all at one peer.
-    ///   - cluster: the cluster's name.
-    /// - Throws: ``SecurityConfigurationError`` for a ring of several secrets without a hash key, or a hash key that is too short.
+    ///   - hashKey: At least 16 bytes, or `nil` to use the only configured secret. With several secrets, pass the first one ever used.
+    ///     Without a secret or a hash key, hashes depend only on the cluster name, so an attacker can choose keys that all map to one peer.
+    ///   - cluster: The cluster name.
+    /// - Throws: ``SecurityConfigurationError`` if the hash key is too short, or is missing although there are several secrets.
     package init(_ hashKey: [UInt8]?, security: HandshakeSecurity, cluster: String) throws(SecurityConfigurationError) {
         try Cryptography.check()
         let root: ClusterSecret
@@ -36,10 +36,10 @@ package struct HashKey: Sendable, Redacted {
         fingerprint = secret.tag("fingerprint")
     }
 
-    /// The 192 bytes under which a cache hashes its keys. Equal on all peers with the same fingerprint. O(1), six HMACs.
+    /// Derives the 192-byte secret with which a cache hashes its keys. It is equal on peers with equal fingerprints. O(1), six HMACs.
     package func hashSecret(cache: String) -> HashSecret {
         let bytes = secret.derive("cache", cache, byteCount: HashSecret.byteCount).withUnsafeBytes { Array($0) }
-        // Nothing from outside decides this length.
+        // The length is a constant, so external input cannot cause this trap.
         guard let result = HashSecret(bytes) else { preconditionFailure("HKDF returned \(bytes.count) bytes") }
         return result
     }

@@ -1,16 +1,16 @@
 internal import PeerCacheCore
 
-/// What to do about a hello.
+/// The action that the channel handler must take in response to a hello.
 package enum ListenerStep: Sendable, Hashable {
     /// Send these 128 bytes and wait for the finish.
     case answer([UInt8])
     /// Send these 128 bytes and close.
     case refuse([UInt8], HandshakeRefusal)
-    /// Close without a word.
+    /// Close without sending anything.
     case close(HandshakeError)
 }
 
-/// The listener's side: read one hello, answer, read one finish. Until that has been checked, no other byte of the connection is looked at.
+/// The listener's side of the handshake. Read one hello, answer it, and read one finish. Parse nothing else until the finish is verified.
 package struct ListenerHandshake: Sendable {
     private let configuration: HandshakeConfiguration
     private let entropy: HandshakeEntropy.Source
@@ -18,23 +18,23 @@ package struct ListenerHandshake: Sendable {
 
     private enum State: Sendable {
         case waitingForHello
-        /// `schedule` is nil in an insecure handshake.
+        /// `schedule` is `nil` in an insecure handshake.
         case waitingForFinish(HandshakeSchedule?, mac: ArraySlice<UInt8>, HandshakeResult)
         case ended
     }
 
-    /// - Parameter entropy: from the operating system; tests pass their own. Asked once, after the hello has passed the free checks.
+    /// - Parameter entropy: The source of randomness, which tests replace. It is called once, after the hello has passed the cheap checks.
     package init(_ configuration: HandshakeConfiguration, entropy: @escaping HandshakeEntropy.Source = HandshakeEntropy.system) {
         self.configuration = configuration
         self.entropy = entropy
     }
 
-    /// Whether answering costs key agreements, which the caller rations.
+    /// Whether answering requires a key agreement, which the caller must rate-limit.
     package var needsAgreement: Bool { !configuration.isInsecure }
 
-    /// What comes of a hello before any X25519 work: a refusal, or nil when it deserves the work. Ask this before the limiter of agreements per
-    /// second, so that who does not even know the key id cannot use it up.
-    /// - Complexity: a few comparisons; allocates only for a refusal.
+    /// Runs the checks that need no X25519 work, and returns the rejection or `nil` if they pass. Call this before the key agreement rate
+    /// limiter, so that clients that do not know the key ID cannot exhaust it.
+    /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
         switch screen(bytes) {
         case .success: nil
@@ -43,9 +43,9 @@ package struct ListenerHandshake: Sendable {
         }
     }
 
-    /// Answers a hello. One per handshake: a second call closes.
-    /// - Parameter bytes: 128 bytes as received.
-    /// - Complexity: refused: as ``refusal(of:)``. Else two X25519 operations and six HMACs.
+    /// Answers a hello. A second call returns `.close`.
+    /// - Parameter bytes: The 128 bytes received.
+    /// - Complexity: Two X25519 operations and six HMACs, or the same as ``refusal(of:)`` if the hello is rejected.
     package mutating func handle(hello bytes: [UInt8]) -> ListenerStep {
         guard case .waitingForHello = state else {
             state = .ended
@@ -60,9 +60,9 @@ package struct ListenerHandshake: Sendable {
         }
     }
 
-    /// Checks the dialer's proof. One per handshake: a second call throws `.outOfOrder`.
-    /// - Parameter bytes: 32 bytes as received.
-    /// - Throws: ``HandshakeError``; send nothing and close.
+    /// Verifies the dialer's MAC. A second call throws `.outOfOrder`.
+    /// - Parameter bytes: The 32 bytes received.
+    /// - Throws: ``HandshakeError``, after which the caller must close the connection without sending anything.
     package mutating func handle(finish bytes: [UInt8]) throws(HandshakeError) -> HandshakeResult {
         guard case .waitingForFinish(let schedule, let mac, let result) = state else {
             state = .ended
@@ -75,7 +75,7 @@ package struct ListenerHandshake: Sendable {
         return result
     }
 
-    /// A hello that has passed the free checks.
+    /// A hello that has passed the cheap checks.
     private struct Screened {
         let hello: HelloMessage
         let candidate: HandshakeConfiguration.Candidate
@@ -86,7 +86,7 @@ package struct ListenerHandshake: Sendable {
 
     private func screen(_ bytes: [UInt8]) -> Result<Screened, HandshakeError> {
         guard let hello = HelloMessage(bytes) else { return .failure(.malformed) }
-        // First, so that who does not know the secret learns nothing but that. No constant time: a key id is public.
+        // Check this first, so that a client without the secret learns nothing else. Key IDs are public, so timing does not matter.
         guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else { return .failure(.refused(.secret)) }
         guard candidate.clusterTag == hello.clusterTag else { return .failure(.refused(.cluster)) }
         let low = max(hello.versionLow, configuration.versions.lowerBound)

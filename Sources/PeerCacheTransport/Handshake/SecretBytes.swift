@@ -6,13 +6,13 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// A key, or something that keys are made from. No description shows its bytes, and the memory is wiped with the last reference.
+/// Key material. Its bytes never appear in descriptions, and its memory is wiped when the last reference is released.
 ///
-/// `@unchecked Sendable` is safe: the bytes are written in `init` and `deinit`, when no other thread has the object, and only read in between.
+/// `@unchecked Sendable` is safe because the bytes are written only in `init` and `deinit`, when no other thread can access the object.
 package final class SecretBytes: @unchecked Sendable, Redacted {
     private let bytes: UnsafeMutableRawBufferPointer
 
-    /// - Parameter fill: gets `count` zeros to write to.
+    /// - Parameter fill: Writes the contents into a zeroed buffer of `count` bytes.
     init(count: Int, fill: (UnsafeMutableRawBufferPointer) -> Void) {
         bytes = .allocate(byteCount: count, alignment: 1)
         bytes.initializeMemory(as: UInt8.self, repeating: 0)
@@ -38,7 +38,7 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
         try body(UnsafeRawBufferPointer(bytes))
     }
 
-    /// HMAC-SHA256 of the parts in a row under this key: 32 bytes.
+    /// Returns the 32-byte HMAC-SHA256 of the concatenated parts, using these bytes as the key.
     func authenticate(_ parts: SecretBytes...) -> SecretBytes {
         let message = SecretBytes(count: parts.reduce(0) { $0 + $1.count }) { message in
             var rest = message[...]
@@ -50,7 +50,7 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
         return Cryptography.hmac(key: self, message)
     }
 
-    /// HKDF-Expand of RFC 5869 with SHA-256; these bytes are its pseudorandom key.
+    /// Performs HKDF-Expand (RFC 5869) with SHA-256, using these bytes as the pseudorandom key.
     func expand(_ info: [UInt8], byteCount: Int = 32) -> SecretBytes {
         let info = SecretBytes(info)
         return SecretBytes(count: byteCount) { output in
@@ -67,7 +67,7 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
 }
 
 extension Collection<UInt8> {
-    /// Whether the bytes are these. Takes as long whichever of them differ.
+    /// Compares the bytes with `secret` in a time that does not depend on where they differ.
     func isEqual(inConstantTime secret: SecretBytes) -> Bool {
         secret.withUnsafeBytes { secret in
             count == secret.count && zip(self, secret).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0

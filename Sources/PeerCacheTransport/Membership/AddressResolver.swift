@@ -11,15 +11,15 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// A name that could not be resolved, with the system's reason.
+/// An error for a name that could not be resolved, with the reason that the system gave.
 package struct AddressResolutionError: Error, Sendable, CustomStringConvertible {
     package let host: String
     package let reason: String
-    /// Not a failure of the name servers: they say that there is no such name, or nothing under it.
+    /// Whether the name servers responded that the name does not exist or has no records, as opposed to failing.
     package let isNameUnknown: Bool
     package var description: String { "cannot resolve \"\(host)\": \(reason)" }
 
-    /// The addresses of the other names.
+    /// The addresses of the other names in the same lookup that were resolved.
     package var found: [PeerAddress] = []
 
     package init(host: String, reason: String, isNameUnknown: Bool) {
@@ -31,28 +31,28 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
     }
 }
 
-/// Resolves host names. The system's functions block, some for half a minute, so names are looked up side by side on threads for that, and a name
-/// without an answer in time is left out.
+/// Resolves host names for discovery and binding. The system's resolver can block for half a minute, so lookups run concurrently on a
+/// dedicated thread pool, and names that are not resolved in time are omitted.
 package enum AddressResolver {
     package typealias LookUp = @Sendable (_ host: String, _ port: UInt16) throws -> [PeerAddress]
 
-    /// Time for one answer: the service's records and all their names.
+    /// The timeout for one resolution, including a service's SRV records and all their targets.
     package static let answerMax = Duration.seconds(5)
     private static let servicesMax = 1024
-    /// So many names are looked up at a time; further ones wait.
+    /// The pool size limits the number of concurrent lookups. Further lookups are queued.
     private static let threads = {
         let threads = NIOThreadPool(numberOfThreads: 8)
         threads.start()
         return threads
     }()
 
-    /// Every A and AAAA address of a name, without repetition, in the system's order. An IP address is its own answer.
+    /// Returns the distinct A and AAAA addresses of a name, in the system's order. An IP address resolves to itself.
     package static func addresses(of host: String, port: UInt16) async throws -> [PeerAddress] {
         try await addresses(of: [PeerAddress(host: host, port: port)])
     }
 
-    /// The addresses of all hosts, in their order, without repetition. A host that does not exist does not hide the others: pods come and go.
-    /// Throws when there is no other, and when it is not known of a host whether it exists, with what was found.
+    /// Returns the distinct addresses of all hosts, in order. Hosts that do not exist are skipped, because pods are often replaced. Throws
+    /// if none of the hosts exist or if a lookup fails for another reason. The error contains the addresses that were found.
     package static func addresses(
         of hosts: [PeerAddress], until deadline: ContinuousClock.Instant = .now + answerMax, lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
@@ -72,9 +72,9 @@ package enum AddressResolver {
         throw error
     }
 
-    /// Every address that the SRV records of a service name (RFC 2782), with their ports, without repetition. Priorities and weights say
-    /// nothing here: members are all alike.
-    /// - Parameter serverPort: of a name server on 127.0.0.1 to ask in place of the system's; 0: the system's.
+    /// Returns the distinct addresses and ports in a service's SRV records (RFC 2782). Priorities and weights are ignored, because all
+    /// members are equal.
+    /// - Parameter serverPort: The port of a name server on 127.0.0.1 to query, or 0 to use the system's name servers.
     package static func services(
         of name: String, serverPort: UInt16 = 0, within limit: Duration = answerMax, lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
@@ -84,7 +84,7 @@ package enum AddressResolver {
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
-    /// Work that blocks, for every input whose result is not known. In the order of the inputs; nil for what was not done by the deadline.
+    /// Runs blocking work for each input whose result is not `known`. Returns the results in order, with `nil` for any that timed out.
     private static func sideBySide<Input: Sendable, Output: Sendable>(
         _ inputs: [Input], until deadline: ContinuousClock.Instant, known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output
@@ -95,7 +95,7 @@ package enum AddressResolver {
         let (stream, continuation) = AsyncStream.makeStream(of: (Int, Result<Output, any Error>).self)
         for (index, input) in inputs.enumerated() where answers[index] == nil {
             threads.submit { _ in
-                // After the deadline nobody waits for it.
+                // Skip the work after the deadline, because the caller is no longer waiting.
                 if ContinuousClock.now < deadline { continuation.yield((index, Result { try work(input) })) }
             }
         }
@@ -162,7 +162,7 @@ package enum AddressResolver {
         return found
     }
 
-    /// The local address the system would send from to reach `destination`. Nothing is sent: connecting a UDP socket only asks the routes.
+    /// Returns the local address of the route to `destination`. It connects a UDP socket, which looks up the route but sends nothing.
     package static func localHost(towards destination: PeerAddress, group: any EventLoopGroup) async -> String? {
         guard let remote = try? SocketAddress(ipAddress: destination.host, port: Int(max(destination.port, 1))) else { return nil }
         let bootstrap = DatagramBootstrap(group: group).channelInitializer { $0.eventLoop.makeCompletedFuture(.success($0.closeOnExec())) }

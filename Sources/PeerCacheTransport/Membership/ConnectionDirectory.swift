@@ -1,28 +1,27 @@
 package import PeerCacheCore
 internal import PeerCacheMembership
 
-/// The established connections by peer.
+/// The established connections by peer. The transport maintains it, and callers look up the connection for each request in it.
 package final class ConnectionDirectory: Sendable {
     private struct State {
         var byID: [ConnectionID: PeerConnection] = [:]
-        /// The one to use first. Usually one; two for a moment when both sides dialled. Without those of observers, so that no call to a peer reaches an
-        /// observer with the same id.
+        /// Each peer's connections, preferred first. There are briefly two if both sides dialled. Observers are excluded, so that a request
+        /// for a member never reaches an observer with the same ID.
         var byPeer: [PeerID: [PeerConnection]] = [:]
-        /// The first of each peer, in order of peer ids: for broadcasts, and found faster than by hashing while clusters are small.
+        /// Each peer's preferred connection, sorted by peer ID. It serves broadcasts, and is faster to search than a hash table if small.
         var all: [PeerConnection] = []
-        /// The peers of `all`.
+        /// The peer IDs of the connections in `all`.
         var peers: [PeerID] = []
-        /// Peers without a connection: since when, in monotonic nanoseconds.
+        /// The time at which each disconnected peer lost its connection, in monotonic nanoseconds.
         var lost: [PeerID: Int64] = [:]
     }
     private let state = Lock(State())
-    /// Also told of other changes of the connections and the member list.
+    /// Signalled when a connection is added. The transport also signals it for other changes to the connections and the member list.
     let changes: ChangeSignal
 
-    /// - Parameter changes: told of new connections.
     package init(changes: ChangeSignal = ChangeSignal()) { self.changes = changes }
 
-    /// The connection to use for a call to this peer. O(log peers), one lock.
+    /// Returns the connection to use for a request to this peer. O(log peers), and takes one lock.
     package func connection(to peer: PeerID) -> PeerConnection? {
         state.withLock { state in
             let index = state.peers.partitioningIndex { $0 >= peer }
@@ -30,10 +29,10 @@ package final class ConnectionDirectory: Sendable {
         }
     }
 
-    /// Since when there is no connection to this peer, in monotonic nanoseconds; nil: there is one, or it is none of the members.
+    /// Returns when the member lost its connection, in monotonic nanoseconds, or `nil` if it is connected or is not a member.
     package func lostSince(_ peer: PeerID) -> Int64? { state.withLock { $0.byPeer[peer] == nil ? $0.lost[peer] : nil } }
 
-    /// Notes which of the members have no connection, and forgets everybody else.
+    /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
     package func follow(_ members: [PeerID], nowNanoseconds: Int64) {
         state.withLock { state in
             let before = state.lost
@@ -44,19 +43,19 @@ package final class ConnectionDirectory: Sendable {
 
     func connection(_ id: ConnectionID) -> PeerConnection? { state.withLock { $0.byID[id] } }
 
-    /// One connection to each connected peer, in order of peer ids. O(1).
+    /// Returns one connection for each connected peer, sorted by peer ID. O(1).
     package func all() -> [PeerConnection] { state.withLock { $0.all } }
 
-    /// Also second ones, and those of observers. O(connections).
+    /// All connections, including duplicates and those of observers. O(connections).
     var everyConnection: [PeerConnection] { state.withLock { Array($0.byID.values) } }
 
     /// The number of open connections to a peer, including those that have been replaced and are still draining. O(connections).
     package func connectionCount(to peer: PeerID) -> Int { state.withLock { $0.byID.values.count { $0.peer == peer } } }
 
-    /// Connections whose frames are not encrypted, those of observers included. O(connections).
+    /// The number of unencrypted connections, including those of observers. O(connections).
     package var plainCount: Int { state.withLock { $0.byID.values.count { $0.isPlain } } }
 
-    /// Connections of observers. O(connections).
+    /// The number of observer connections. O(connections).
     package var observerCount: Int { state.withLock { $0.byID.values.count { $0.role == .observer } } }
 
     func add(_ connection: PeerConnection) {
@@ -70,7 +69,7 @@ package final class ConnectionDirectory: Sendable {
         changes.notify()
     }
 
-    /// The connection takes no new calls; it still ends the old ones.
+    /// Stops using the connection for new requests. Requests in flight can still complete.
     func retire(_ id: ConnectionID) {
         state.withLock { state in
             guard let connection = state.byID[id] else { return }
@@ -80,13 +79,13 @@ package final class ConnectionDirectory: Sendable {
 
     func remove(_ connection: PeerConnection) {
         state.withLock { state in
-            // Another transport of this process, under another id, numbers its connections anew.
+            // Check the identity, because IDs are reused when this process restarts its transport with a new peer ID.
             if state.byID[connection.id] === connection { state.byID[connection.id] = nil }
             Self.remove(connection, from: &state)
         }
     }
 
-    /// Takes all out, in order of their ids.
+    /// Removes and returns all connections, sorted by connection ID.
     func takeAll() -> [PeerConnection] {
         state.withLock { state in
             defer { state = State() }

@@ -2,7 +2,7 @@ internal import NIOCore
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// Drives the pure `GossipMachine`: one event loop feeds it, carries out its effects in order and keeps its timer.
+/// Drives the transport's `GossipMachine` on one event loop. It delivers inputs, executes effects in order and manages the timer.
 final class MembershipShell: Sendable {
     private struct State {
         var machine: GossipMachine
@@ -22,7 +22,7 @@ final class MembershipShell: Sendable {
         state = Lock(State(machine: machine))
     }
 
-    /// Hands an input to the machine. From any thread; inputs of one thread keep their order. `done` is called when it has been handled.
+    /// Submits an input from any thread, and calls `done` once it has been handled. Inputs from one thread are handled in order.
     func handle(_ input: GossipMachine.Input, done: @escaping @Sendable () -> Void = {}) {
         loop.execute {
             self.step(input)
@@ -30,10 +30,10 @@ final class MembershipShell: Sendable {
         }
     }
 
-    /// Begins to look for other members. Returns when that has begun, or when the loop has been shut down.
+    /// Starts the search for other members. Returns once it has started, or if the loop has been shut down.
     func join() async { _ = await loop.perform { self.step(.command(.join)) } }
 
-    /// Announces that this peer has left, or falls silent. Returns when that is done; no event comes after it. False: the loop has been shut down.
+    /// Stops the machine, announcing `left` if `isLeaving` is set. No events follow. Returns `false` if the loop has been shut down.
     func finish(isLeaving: Bool) async -> Bool {
         await loop.perform {
             if isLeaving { self.step(.command(.stopped)) }
@@ -41,7 +41,7 @@ final class MembershipShell: Sendable {
         }
     }
 
-    /// The member list as the machine sees it now. One lock.
+    /// The machine's current member list. Takes one lock.
     var view: MembershipView { state.withLock { $0.machine.snapshot() } }
 
     var solitude: Solitude? { state.withLock { $0.machine.solitude } }

@@ -1,10 +1,10 @@
-/// The DNS names that certificates of peers may have: `shop.internal`, or `*.shop.internal` for any single label in place of the star.
+/// The DNS names that are accepted in peer certificates, such as `shop.internal`, or `*.shop.internal` where `*` matches one label.
 package struct CertificateNames: Sendable {
     package static let countMax = 1024
     private let names: Set<String>
 
-    /// - Parameter texts: 1...1,024 names; case and a final dot do not matter.
-    /// - Throws: ``SecurityConfigurationError`` for what is none.
+    /// - Parameter texts: 1...1,024 names. Case and a trailing dot are ignored.
+    /// - Throws: ``SecurityConfigurationError`` if the number of names or one of the names is invalid.
     package init(_ texts: [String]) throws(SecurityConfigurationError) {
         guard 1...Self.countMax ~= texts.count else {
             throw SecurityConfigurationError(
@@ -23,7 +23,7 @@ package struct CertificateNames: Sendable {
         self.names = names
     }
 
-    /// Whether a certificate with this name is one of a peer. O(length).
+    /// Whether a name from a certificate matches one of the accepted names. O(length).
     package func contains(_ name: some Collection<UInt8>) -> Bool {
         guard let name = Self.normal(name) else { return false }
         if names.contains(name) { return true }
@@ -31,7 +31,7 @@ package struct CertificateNames: Sendable {
         return names.contains("*" + name[dot...])
     }
 
-    /// In lower case and without a final dot; nil: it has other characters than a DNS name.
+    /// Returns the name in lower case and without a trailing dot, or `nil` if its length or characters are invalid for a DNS name.
     private static func normal(_ name: some Collection<UInt8>) -> String? {
         guard 1...253 ~= name.count else { return nil }
         var bytes = [UInt8](name)
@@ -47,7 +47,7 @@ package struct CertificateNames: Sendable {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    /// A star stands for the whole first label, and something follows it.
+    /// Whether the name is a valid pattern. A wildcard must be the entire first label, and at least one label must follow it.
     private static func isPattern(_ name: String) -> Bool {
         let labels = name.split(separator: ".", omittingEmptySubsequences: false)
         let rest = labels.first == "*" ? labels.dropFirst() : labels[...]

@@ -11,7 +11,7 @@ internal import Foundation
 #endif
 #endif
 
-/// What `.mutualTLS` is told: paths of PEM files, and the names that peers may have.
+/// The settings of `.mutualTLS`, which are the paths of the PEM files and the names accepted in peer certificates.
 package struct CertificateFiles: Sendable {
     package var certificate: String
     package var key: String
@@ -25,14 +25,14 @@ package struct CertificateFiles: Sendable {
 
 #if TLS
 
-/// TLS 1.3 between peers, both with a certificate: Handshake.md, "TLS".
+/// Secures the transport's channels with TLS 1.3, with a certificate on both sides. See Handshake.md, "TLS".
 ///
-/// Keeps what the files had when they last fitted together.
+/// It reloads the certificate files periodically, and keeps using the last set that was valid.
 package final class MutualTLS: Sendable {
     private struct State {
         var contents: Contents
         var context: NIOSSLContext
-        /// The last one that was logged.
+        /// The last reload error that was logged, so that it is not logged again.
         var problem: String?
     }
     private let files: CertificateFiles
@@ -42,8 +42,8 @@ package final class MutualTLS: Sendable {
     private let state: Lock<State>
 
     /// Reads the files.
-    /// - Parameter period: how often ``follow()`` reads them anew.
-    /// - Throws: ``SecurityConfigurationError`` when one cannot be read or they do not fit together.
+    /// - Parameter period: How often ``follow()`` reloads them.
+    /// - Throws: ``SecurityConfigurationError`` if a file cannot be read or the key does not match the certificate.
     package init(
         _ files: CertificateFiles, logger: Logger, lookingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
@@ -55,12 +55,12 @@ package final class MutualTLS: Sendable {
         state = Lock(State(contents: contents, context: try contents.context(files, logger)))
     }
 
-    /// Looks at the files until cancelled. Not at each new connection: reading may take long, and these begin on event loops.
+    /// Reloads the files periodically until cancelled. Reading them for each new connection could block an event loop.
     package func follow() async {
         while (try? await ClusterClock.sleep(for: period)) != nil { refresh() }
     }
 
-    /// Takes in what has changed; open connections go on. What does not fit together may be half written, and the next look finds the rest.
+    /// Reloads changed files without affecting open connections. Invalid files may be partly written, so the next reload retries them.
     private func refresh() {
         do throws(SecurityConfigurationError) {
             let contents = try Contents(files)
@@ -80,14 +80,14 @@ package final class MutualTLS: Sendable {
         }
     }
 
-    /// From here on everything that the channel sends is encrypted, and nothing passes that does not come from a peer with an accepted certificate.
-    /// Add the handler of the frames behind it. Event loop only.
-    /// - Parameter mayAgree: whether a listener may do a key agreement now with somebody at this IP address.
+    /// Adds handlers that encrypt the channel and pass on only data from a peer with an accepted certificate. Add the frame handler after
+    /// them. Must be called on the event loop.
+    /// - Parameter mayAgree: Returns whether the rate limit allows the listener a key agreement with a client at this IP address.
     func secure(_ channel: any Channel, isDialer: Bool, mayAgree: @escaping (String) -> Bool = { _ in true }) throws {
         let context = state.withLock { $0.context }
         let pipeline = channel.pipeline.syncOperations
         try pipeline.addHandler(TLSPreface(isDialer: isDialer, mayAgree: mayAgree))
-        // Names are compared behind it, as both sides have to, and peers are dialled by address.
+        // `CertificateGate` checks the names instead of NIOSSL, because both sides must check them and peers are dialled by address.
         if isDialer {
             try pipeline.addHandler(NIOSSLClientHandler(context: context, serverHostname: nil))
         } else {
@@ -97,7 +97,7 @@ package final class MutualTLS: Sendable {
     }
 }
 
-/// What the three files have.
+/// The contents of the three PEM files, which are compared to detect a renewal.
 private struct Contents: Equatable {
     let certificate: [UInt8], key: [UInt8], roots: [UInt8]
 
@@ -120,13 +120,13 @@ private struct Contents: Equatable {
         return bytes
     }
 
-    /// An authority, marked as one that may vouch for servers and clients by itself. Without that mark a chain has to end at a certificate that has
-    /// signed itself, and the file may have only the authority in between that signs for peers, as cert-manager's `ca.crt` does.
+    /// Marks a CA certificate as a trust anchor for servers and clients. Without the mark, a chain must end in a self-signed certificate,
+    /// but the file may contain only the intermediate CA that signs peer certificates, as cert-manager's `ca.crt` does.
     private static func anchor(_ certificate: NIOSSLCertificate) throws -> NIOSSLCertificate {
         let bytes = try certificate.toDERBytes()
-        // A peer's own certificate in the file must not let that peer sign for others.
+        // Do not mark a leaf certificate, because its peer could then sign certificates for others.
         guard isAuthority(bytes) else { return certificate }
-        // What `openssl x509 -addtrust serverAuth -addtrust clientAuth` writes.
+        // This is the encoding that `openssl x509 -addtrust serverAuth -addtrust clientAuth` produces.
         let purposes: [UInt8] = [1, 2].flatMap { [0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, $0] }
         let trusted = Data(bytes + [0x30, 0x16, 0x30, 0x14] + purposes).base64EncodedString(options: [
             .lineLength64Characters, .endLineWithLineFeed,
@@ -135,13 +135,13 @@ private struct Contents: Equatable {
         return try NIOSSLCertificate.fromPEMBytes(Array(text.utf8)).first ?? certificate
     }
 
-    /// Whether the basic constraints (2.5.29.19) say so.
+    /// Whether the basic constraints extension (2.5.29.19) marks the certificate as a CA.
     private static func isAuthority(_ certificate: [UInt8]) -> Bool {
         guard let name = certificate.firstRange(of: [0x06, 0x03, 0x55, 0x1d, 0x13]) else { return false }
         var rest = certificate[name.upperBound...]
         let yes: [UInt8] = [0x01, 0x01, 0xff]
-        if rest.starts(with: yes) { rest = rest.dropFirst(yes.count) }  // that they are critical
-        // In a sequence in a string of bytes, each with two bytes in front.
+        if rest.starts(with: yes) { rest = rest.dropFirst(yes.count) }  // Skip the extension's `critical` flag.
+        // The CA flag is inside a SEQUENCE inside an OCTET STRING, each of which has a two-byte header.
         return rest.dropFirst(4).starts(with: yes)
     }
 
@@ -154,11 +154,11 @@ private struct Contents: Equatable {
         let chain = try parse("certificate", files.certificate) { try NIOSSLCertificate.fromPEMBytes(self.certificate) }
         let anchors = try parse("root certificates", files.roots) { try NIOSSLCertificate.fromPEMBytes(self.roots).map(Self.anchor) }
         let signer = try parse("private key without a password", files.key) { try NIOSSLPrivateKey(bytes: self.key, format: .pem) }
-        // For both directions: what differs between them is in the handlers.
+        // Dialers and listeners share this configuration, and differ only in their handlers.
         var configuration = TLSConfiguration.makeServerConfigurationWithMTLS(
             certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(signer), trustRoots: .certificates(anchors))
         configuration.minimumTLSVersion = .tlsv13
-        // Frames have a goodbye of their own, so a channel that closes need not wait for that of TLS, which a silent peer never sends.
+        // The protocol has its own goodbye, so do not wait for a TLS close notification, which an unresponsive peer never sends.
         configuration.shutdownTimeout = .zero
         let context: NIOSSLContext
         do { context = try NIOSSLContext(configuration: configuration) } catch {
@@ -174,7 +174,7 @@ private struct Contents: Equatable {
 
 #else
 
-/// Without the trait there is nothing to encrypt with.
+/// A stub for builds without the `TLS` trait. Its initializer always throws.
 package final class MutualTLS: Sendable {
     package init(
         _ files: CertificateFiles, logger: Logger, lookingEvery period: Duration = .seconds(10)

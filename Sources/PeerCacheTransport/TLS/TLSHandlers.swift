@@ -1,16 +1,16 @@
 internal import NIOCore
 internal import PeerCacheMembership
 
-/// The other end is no peer of this cluster, or takes this one for none.
+/// An error that the TLS handlers fire if the remote end is not a peer of this cluster, or rejects this peer.
 struct LinkRefusal: Error {
     let reason: ForeignReason
 }
 
-/// First bytes of the two kinds of connections, so that each end can tell the other what differs.
+/// The bytes with which peers detect and report that only one of them uses TLS.
 enum Preface {
-    /// A record of a TLS handshake.
+    /// The first byte of a TLS handshake record.
     static let tls: UInt8 = 0x16
-    /// A fatal alert: no common version. The answer of a peer without TLS to one that wants it.
+    /// A fatal `protocol_version` alert, with which a peer without TLS responds to a TLS client.
     static let alert: [UInt8] = [0x15, 3, 3, 0, 2, 2, 70]
 }
 
@@ -18,7 +18,7 @@ enum Preface {
 internal import NIOSSL
 internal import NIOTLS
 
-/// Before TLS: looks at the first byte of the other end.
+/// Precedes the TLS handler. It checks from the first inbound byte that the remote end uses TLS, and rate-limits handshakes.
 final class TLSPreface: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -42,7 +42,7 @@ final class TLSPreface: ChannelInboundHandler {
             context.fireErrorCaught(LinkRefusal(reason: first == UInt8(ascii: "H") ? .http : .encryption))
             return context.close(promise: nil)
         }
-        // Answering costs a signature, whoever asks.
+        // Responding costs a signature before the client has authenticated.
         guard isDialer || mayAgree(context.remoteAddress?.ipAddress ?? "") else {
             isRefused = true
             return context.close(promise: nil)
@@ -52,7 +52,7 @@ final class TLSPreface: ChannelInboundHandler {
     }
 }
 
-/// Behind TLS, which has checked the certificate but not whose it is: lets nothing pass before the name is one of a peer's.
+/// Follows the TLS handler, which verifies the certificate chain but not the name. It drops all data until the name has been accepted.
 final class CertificateGate: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
@@ -71,13 +71,13 @@ final class CertificateGate: ChannelInboundHandler {
     }
 
     private func isPeer(_ certificate: NIOSSLCertificate?) -> Bool {
-        // The underscore means that a later release may name it otherwise; there is no other way to the names but to parse the certificate.
+        // This underscored API may be renamed in a later release, but the only alternative is to parse the certificate.
         certificate?._subjectAlternativeNames().contains { $0.nameType == .dnsName && names.contains($0.contents) } ?? false
     }
 
     private func refuse(_ context: ChannelHandlerContext) {
         guard isDialer else {
-            // To the dialer the handshake of TLS has succeeded.
+            // The dialer believes that the TLS handshake succeeded, so send it the reason for the rejection.
             return context.channel.close(after: ByteBuffer(bytes: AnswerMessage(refusal: .certificate).bytes), within: .seconds(1))
         }
         context.fireErrorCaught(LinkRefusal(reason: .certificate))
@@ -88,8 +88,8 @@ final class CertificateGate: ChannelInboundHandler {
         if isOpen { context.fireChannelRead(data) }
     }
 
-    /// The end of a connection is what it would be without TLS, whose own goodbye says nothing more: frames have a length, so none can be cut short
-    /// unnoticed.
+    /// Ignores unclean TLS shutdowns, so that a closed connection looks the same as without TLS. Frames are length-prefixed, so truncation
+    /// is detected without a TLS close notification.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         switch error {
         case NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])): break
