@@ -1,25 +1,24 @@
-/// Stamps and lifetimes, by the cluster's clock.
+/// Helpers that compute stamps and expiry times from the cluster's clock.
 extension Cluster {
-    /// Milliseconds since 1970.
+    /// The current time, in milliseconds since 1970.
     package var milliseconds: UInt64 { now.milliseconds }
 
-    /// The clock's reading as a stamp that no peer has minted.
+    /// The current time as a stamp. Its origin is zero because no peer has minted it.
     package var now: Stamp { Stamp(clock: clock.reading(), origin: 0) }
 
     package func tombstoneExpiry() -> Tick { Tick(milliseconds: milliseconds + ByteStore.tombstoneMilliseconds) }
 
     package func isOver(_ expiry: Tick?) -> Bool { expiry.map { clock.tick().isAtOrAfter($0) } ?? false }
 
-    /// A stamp of this peer above `stamp`.
     package func mint(above stamp: Stamp) -> Stamp { Stamp(clock: clock.mint(above: stamp.clock), origin: me.originTag) }
 
-    /// - Parameter limit: milliseconds since 1970: of a later stamp nil is returned. Nil: none.
+    /// Mints a stamp above `stamp`, or returns `nil` if it would be later than `limit` (milliseconds since 1970, or `nil` for no limit).
     package func mint(above stamp: Stamp, until limit: UInt64?) -> Stamp? {
         guard let limit else { return mint(above: stamp) }
         return clock.mint(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
     }
 
-    /// What is left of a time to live that counts from a stamp, in milliseconds, rounded down: nothing may outlive it.
+    /// Returns the remainder of a TTL that started at `stamp`, in milliseconds. It is rounded down so that no copy outlives the TTL.
     package func millisecondsLeft(of ttl: Duration?, since stamp: Stamp) -> UInt64? {
         guard let ttl else { return nil }
         let whole = UInt64(max(0, ttl.nanosecondsSaturating) / 1_000_000)
@@ -28,7 +27,7 @@ extension Cluster {
         return whole > age ? whole - age : 0
     }
 
-    /// Time until a tick begins, in milliseconds. Not in whole ticks: rounded up, a near copy would outlive its entry.
+    /// Returns the milliseconds until `expiry`. Rounding up to whole ticks would let a near-cache entry outlive the stored entry.
     package func millisecondsLeft(_ expiry: Tick?) -> UInt64? {
         guard let expiry else { return nil }
         let now = milliseconds

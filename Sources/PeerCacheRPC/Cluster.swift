@@ -1,15 +1,15 @@
-/// This peer's access to its cluster: the routing, the clock, and requests to other peers.
+/// A peer's interface to its cluster. It provides the routing table and the clock, and sends requests to other peers.
 ///
-/// It is the engine's only way to the network, and it knows nothing of caches or stores.
+/// The engine reaches the network only through this class, which has no knowledge of caches or stores.
 package final class Cluster: Sendable {
     package let name: String
     package let isObserver: Bool
     package let requestTimeout: Duration
-    /// The size limit of a value, and a text that says which setting it comes from.
+    /// The maximum size of a value in bytes, and a description of the setting behind that limit, for use in error messages.
     package let valueBytesMax: Int, valueLimit: String
     package let clock: ClusterClock
     package let logger: Logger
-    /// Wakes the tasks that wait for another phase, member list, placement, connection, or state of a slot.
+    /// Notified when the lifecycle phase, member list, placement, connections or the state of a slot change.
     package let changes = ChangeSignal()
     package let life: PeerLife
     package let directory: ConnectionDirectory
@@ -18,7 +18,7 @@ package final class Cluster: Sendable {
     package let tasks = TaskOwner(countMax: 16_384)
     package let counters = StripedCounters<PeerCounter>()
     package let callDurations = StripedHistograms<CallKind>(.calls)
-    /// The timeout of requests that run no loader.
+    /// The timeout for requests that do not run a loader.
     package let requestPatience: Patience
 
     package init(
@@ -36,7 +36,7 @@ package final class Cluster: Sendable {
 
     package var routing: Routing { table.routing }
 
-    /// This peer's id. It changes if another process turns out to have the same one.
+    /// This peer's ID. It changes if another process turns out to have the same ID.
     package var me: PeerID { routing.me }
 
     /// The response to a request that this peer cannot serve under its placement.
@@ -54,8 +54,8 @@ package final class Cluster: Sendable {
 
     /// Sends a request and waits for its response.
     /// - Parameters:
-    ///   - leavesSilent: Fail at once if the peer is known to be unresponsive, because another one can answer.
-    ///   - isLeft: Returns true if a large value that still waits to be sent is no longer needed.
+    ///   - leavesSilent: Whether to fail immediately if the peer is known to be unresponsive. Use it when another peer can answer.
+    ///   - isLeft: Returns `true` if a large value that is still queued for sending is no longer needed.
     package func call(
         _ other: PeerID, _ message: Message, patience: Patience, leavesSilent: Bool = false, isLeft: (@Sendable () -> Bool)? = nil
     ) async -> Response {
@@ -85,7 +85,7 @@ package final class Cluster: Sendable {
     @discardableResult
     package func post(_ message: Message, to other: PeerID) -> Bool { directory.connection(to: other)?.post(message) ?? false }
 
-    /// Sends a request to all other placed members, and returns whether all have acknowledged it.
+    /// Sends a request to all other members in the placement, and returns whether all of them acknowledged it.
     package func askMembers(_ message: Message) async -> Bool {
         let members = routing.view?.members.filter { $0.status.isPlaced && $0.record.id != me } ?? []
         return await withTaskGroup(of: Bool.self) { group in
@@ -96,7 +96,7 @@ package final class Cluster: Sendable {
         }
     }
 
-    /// Sends a request that needs only an acknowledgement. If the other peer has another placement, the two compare their member lists.
+    /// Sends a request and returns whether it was acknowledged. If the peer rejects it as misrouted, the member lists are synchronized.
     package func isAcknowledged(_ message: Message, by other: PeerID, within patience: Patience) async -> Bool {
         let status = await call(other, message, patience: patience).status
         if status == .notOwner { synchronize(with: other) }
@@ -105,27 +105,27 @@ package final class Cluster: Sendable {
 
     // MARK: Connections
 
-    /// Opens the connections that are missing. An observer has connections to few peers until it calls others.
+    /// Connects to any of the peers that are not connected yet. Observers need this because they open most connections on demand.
     package func reach(_ peers: [PeerID]) async {
         let missing = peers.filter { !isConnected(to: $0) }
         for peer in missing { life.transport?.connect(to: peer) }
         for peer in missing { await waitForPath(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
     }
 
-    /// Copies answer for so long for an owner that they have no connection to: most clusters agree sooner that it is dead, if it is. Later
-    /// it is likely that only this peer cannot reach it, and does not hear of what it writes.
+    /// How long a replica keeps serving reads after it loses its connection to the owner. Most clusters declare a failed owner dead sooner.
+    /// After this time, the owner is probably alive and accepting writes that this peer does not receive.
     private static let answersForLost = Duration.seconds(5)
 
-    /// There is a connection to a peer, or there was a moment ago. Observers have them while they use them.
+    /// Returns whether this peer is connected to `other`, or was until recently. Always `true` for observers, which connect on demand.
     package func isReached(_ other: PeerID) -> Bool {
         guard !isObserver, let since = directory.lostSince(other) else { return true }
         return ClusterClock.monotonicNanoseconds - since < Self.answersForLost.nanosecondsSaturating
     }
 
-    /// Calls can be made. The connection of a peer that was killed stays in the directory for a moment, and takes none.
+    /// Returns whether requests can be sent to the peer. A killed peer's connection stays in the directory briefly, but rejects calls.
     func isConnected(to other: PeerID) -> Bool { directory.connection(to: other)?.takesCalls ?? false }
 
-    /// Waits until there is another placement, or a connection to the peer. False: neither came in time.
+    /// Waits until the placement changes or a connection to the peer is available. Returns `false` on timeout.
     @discardableResult
     package func waitForPath(to other: PeerID?, orChangeOf digest: UInt64, within patience: Duration) async -> Bool {
         let deadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating

@@ -1,11 +1,11 @@
-/// The time at which a call ends, however often it is retried.
+/// The time by which a call must finish, including all of its retries.
 package struct Deadline: Sendable {
-    /// The deadline of a call that consists of several operations on keys, while the current task runs one of them.
+    /// The deadline of the enclosing call, if the current task is running one operation of a call that consists of several.
     @TaskLocal private static var enclosing = Int64.max
 
-    /// In monotonic nanoseconds.
+    /// The deadline, in monotonic nanoseconds.
     package let nanoseconds: Int64
-    /// The limit for one request, in nanoseconds.
+    /// The timeout for a single request, in nanoseconds.
     package let requestTimeout: Int64
 
     /// The timeout of a request that is sent now.
@@ -21,18 +21,18 @@ package struct Deadline: Sendable {
         nanoseconds != .max && nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
     }
 
-    /// Runs the application's code, so that tasks that it starts do not inherit the limit.
+    /// Runs application code without the enclosing deadline, so that tasks that it starts do not inherit the deadline.
     package static func withoutLimit<Result>(_ body: () throws -> Result) rethrows -> Result {
         enclosing == .max ? try body() : try $enclosing.withValue(.max, operation: body)
     }
 }
 
-/// How long a caller waits for the response to one request. The time that is left until a deadline is computed when the request is sent.
+/// The timeout of a single request. If the call has a deadline, the remaining time is computed when the request is sent.
 package struct Patience: Sendable {
-    /// The last request of a call gets at least this long. A write that timed out at once would be indeterminate for no reason.
+    /// The minimum timeout for a call's last request. A write that timed out immediately would be needlessly indeterminate.
     private static let minimumNanoseconds: Int64 = 250_000_000
 
-    /// The timeout if no deadline shortens it.
+    /// The timeout in nanoseconds, unless the deadline comes first.
     package let nanoseconds: Int64
     /// The deadline of the call, in monotonic nanoseconds.
     package private(set) var deadline = Int64.max
@@ -40,7 +40,7 @@ package struct Patience: Sendable {
     package var silenceDeadline: Int64?
 
     package init(_ duration: Duration) {
-        // Half of the range: added to any clock reading it does not overflow.
+        // Clamp to half of the range, so that adding the timeout to a clock reading cannot overflow.
         nanoseconds = min(duration.nanosecondsSaturating, .max / 2)
     }
 
@@ -70,10 +70,10 @@ extension Cluster {
         Deadline(nanoseconds: nanoseconds, requestTimeout: requestPatience.nanoseconds)
     }
 
-    /// Returns the deadline of a call for many keys that began at `start`, in monotonic nanoseconds.
+    /// Returns the deadline of a multi-key call that began at `start`, in monotonic nanoseconds.
     ///
-    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because an owner's batches are sent one after another. A call that
-    /// sends large values gets one for every 8 MiB if that is more.
+    /// The call gets one timeout for every ``WireLimits/keysMax`` keys, because the batches for each owner are sent sequentially. A call
+    /// that sends large values gets one timeout for every 8 MiB instead, if that is longer.
     package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
         let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
         return start + callTimeout * Int64(extraTimeouts + 1)

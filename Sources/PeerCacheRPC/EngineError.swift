@@ -1,4 +1,4 @@
-/// A failure within the library. `PeerCache` converts it to the public `PeerCacheError` before it reaches the application.
+/// The error type of the internal modules. `PeerCache` converts it to the public `PeerCacheError` before it reaches the application.
 package struct EngineError: CodedError, CustomStringConvertible {
     package let kind: ErrorKind
     package let message: String
@@ -15,7 +15,7 @@ package struct EngineError: CodedError, CustomStringConvertible {
     }
 }
 
-/// An ``EngineError`` or a `PeerCacheError`. The engine meets the latter when a loader's own read of a cache has failed.
+/// The common interface of ``EngineError`` and `PeerCacheError`. The engine sees the latter when a loader's own cache read fails.
 package protocol CodedError: Error {
     var kind: ErrorKind { get }
     var message: String { get }
@@ -26,12 +26,12 @@ extension Error {
     package var coded: (any CodedError)? { self as? any CodedError }
 }
 
-/// The cases of `PeerCacheError.Code`.
+/// The internal counterpart of `PeerCacheError.Code`.
 package enum ErrorKind: Int, CaseIterable, Sendable {
     case invalidConfiguration, notRunning, alreadyRunning, addressUnavailable, keyTooLong, valueTooLarge, incompatibleCache
     case loadFailed, loadTimedOut, encodingFailed, overloaded, indeterminate, quorumUnavailable, peerUnreachable
     case duplicateIdentity, shuttingDown, ambiguousKeys
 
-    /// Those that operations of caches throw; the others come from `run()`.
+    /// The errors that cache operations can throw. The remaining ones are thrown only by `run()`.
     package static let ofOperations = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }
 }

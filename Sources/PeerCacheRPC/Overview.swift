@@ -1,7 +1,8 @@
-// PeerCacheRPC is the engine's network and clock. It has the typed requests and responses that peers exchange, the codec that maps them to
-// the wire format, and ``Cluster``, through which everything above it routes and sends them.
+// PeerCacheRPC gives the engine and its plug-ins access to the network and the clock. It defines the typed requests and responses that
+// peers exchange, and the codec that maps them to the wire format.
+// Start with ``Cluster``, which routes and sends the requests of all higher modules.
 
-// The modules above this one use these throughout, so they are imported once here. None of them reaches the users of `PeerCache`.
+// Higher modules use these imports throughout, so they are re-exported here. They are not visible to users of `PeerCache`.
 @_exported public import Logging
 @_exported public import NIOCore
 @_exported public import PeerCacheCore

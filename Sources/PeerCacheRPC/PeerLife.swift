@@ -1,40 +1,40 @@
-/// Where a peer is between its making and its end. Operations wait here until it takes part in its cluster.
+/// Tracks a peer's lifecycle from creation to shutdown. Cache operations use it to wait until the peer has joined its cluster.
 package final class PeerLife: Sendable {
     package enum Phase: Sendable {
         /// `run()` has not been called.
         case idle
-        /// `run()` was called, or the peer has drawn a new id. It does not listen yet.
+        /// `run()` has been called, or the peer is restarting with a new ID, and it is not listening yet.
         case starting
-        /// It listens, and other peers are looked for or being placed; an observer knows no peer that holds slots. Operations wait, as what is
-        /// written alone is not with the others: all together for one `requestTimeout`, which ends at `waitingEnds` (monotonic nanoseconds; nil:
-        /// none has waited yet).
+        /// The peer is listening, but is still discovering or placing other peers. An observer is in this phase while it knows of no peer
+        /// that holds slots. Operations wait, because the other peers would not see their writes. They share a single `requestTimeout`,
+        /// which ends at `waitingEnds` (in monotonic nanoseconds, or `nil` if no operation has waited yet).
         case searching(PeerTransport, waitingEnds: Int64?)
-        /// It takes part.
+        /// The peer has joined its cluster.
         case running(PeerTransport)
-        /// It has no network and holds everything, for unit tests.
-        /// - Parameter isRun: `run()` was called, which such a peer does not need.
+        /// The peer has no network and owns all keys. This is used in unit tests.
+        /// - Parameter isRun: Whether `run()` has been called, which is optional for such a peer.
         case alone(isRun: Bool)
-        /// It hands over what it holds.
-        /// - Parameter speaksAsOwner: it took part before.
+        /// The peer is handing off its slots.
+        /// - Parameter speaksAsOwner: Whether the peer had joined its cluster before it began to stop.
         case stopping(PeerTransport, speaksAsOwner: Bool)
-        /// For good.
+        /// The peer has stopped and cannot be restarted.
         case stopped
     }
 
     private let phase = Lock(Phase.idle)
-    /// Whether the phase is `running`, for every operation to look at.
+    /// Whether the phase is `running` or `alone`. Every operation checks this, so it is readable without the lock.
     private let isOpen = Atomic(false)
     private let hasWarned = Atomic(false)
     private let hasBeenKilled = Atomic(false)
     private let isToStop = Atomic(false)
     private let hasRun = Atomic(false)
-    /// Wakes `run()` when it is to stop, and `stop()` when that is done.
+    /// Wakes `run()` when a stop is requested, and `stop()` when the shutdown is complete.
     private let ends = ChangeSignal()
     private let changes: ChangeSignal
     private let patience: Duration
     private let logger: Logger
 
-    /// - Parameter patience: for how long an operation waits.
+    /// - Parameter patience: How long an operation waits for the peer to start.
     init(changes: ChangeSignal, patience: Duration, logger: Logger) {
         self.changes = changes
         self.patience = patience
@@ -43,19 +43,19 @@ package final class PeerLife: Sendable {
 
     package var now: Phase { phase.withLock { $0 } }
 
-    /// Whether the peer takes part. For every operation to look at.
+    /// Whether the peer has joined its cluster or runs alone. This is cheap enough to check on every operation.
     package var isRunning: Bool { isOpen.load(ordering: .acquiring) }
 
     package var isAlone: Bool { if case .alone = now { true } else { false } }
 
-    /// A test plays the end of the process: the peer tells nobody that it goes.
+    /// Whether a test is simulating a crash, in which case the peer stops without notifying the other members.
     package var isKilled: Bool { hasBeenKilled.load(ordering: .relaxed) }
 
     package func kill() { hasBeenKilled.store(true, ordering: .relaxed) }
 
     package var isStopped: Bool { phase.withLock { if case .stopped = $0 { true } else { false } } }
 
-    /// Nil while the peer does not listen.
+    /// The transport, or `nil` if the peer is not listening.
     package var transport: PeerTransport? {
         switch now {
         case .idle, .starting, .alone, .stopped: nil
@@ -63,8 +63,8 @@ package final class PeerLife: Sendable {
         }
     }
 
-    /// Whether others may take this peer's word for what it owns. As long as it has not placed those that it has found, or that have found it,
-    /// it owns everything and holds nothing.
+    /// Whether the peer has joined, so that its responses as an owner can be trusted. Until its placement includes the peers that it has
+    /// discovered or been contacted by, it considers itself the owner of every key but has no data.
     package var speaksAsOwner: Bool {
         if isOpen.load(ordering: .acquiring) { return true }
         return switch now {
@@ -74,11 +74,11 @@ package final class PeerLife: Sendable {
         }
     }
 
-    // MARK: Steps
+    // MARK: Transitions
 
     package func enter(_ next: Phase) { step { _ in next } }
 
-    /// False when another call of `run()` came first, or the peer was stopped before: then `isStoppedUnrun`.
+    /// Records the call to `run()`. Returns `false` if it was already called, or if the peer was stopped first (`isStoppedUnrun`).
     package func start() -> Bool {
         let starts = step { phase in
             switch phase {
@@ -93,7 +93,7 @@ package final class PeerLife: Sendable {
 
     package var isStoppedUnrun: Bool { isStopped && !hasRun.load(ordering: .acquiring) }
 
-    /// False: `run()` has not begun, and never will.
+    /// Requests a shutdown. Returns `false` if `run()` has not been called yet, in which case the peer never starts.
     package func askToStop() -> Bool {
         isToStop.store(true, ordering: .releasing)
         let neverRuns = step { phase in
@@ -106,16 +106,16 @@ package final class PeerLife: Sendable {
         return !neverRuns
     }
 
-    /// Returns when `run()` is to stop, or the task is cancelled.
+    /// Waits until a shutdown is requested or the task is cancelled.
     package func untilAskedToStop() async { await ends.wait { isToStop.load(ordering: .acquiring) } }
 
-    /// Nothing of the peer runs any more.
+    /// Signals that all of the peer's tasks have ended.
     package func ended() { ends.notify() }
 
-    /// Returns when the peer has stopped, or the task is cancelled.
+    /// Waits until the peer has stopped or the task is cancelled.
     package func untilEnded() async { await ends.wait { isStopped } }
 
-    /// From `searching` to `running`, or back: not when the peer has begun to stop.
+    /// Moves from `searching` to `running`, or back if `isFound` is `false`. This has no effect once the peer has begun to stop.
     package func found(_ isFound: Bool) {
         step { phase in
             switch phase {
@@ -133,7 +133,7 @@ package final class PeerLife: Sendable {
         }
     }
 
-    /// - Parameter next: nil: the phase stays.
+    /// Moves to the phase that `next` returns, or keeps the current one if it returns `nil`. Returns whether a transition was made.
     @discardableResult
     private func step(_ next: (Phase) -> Phase?) -> Bool {
         let hasChanged = phase.withLock { phase in
@@ -151,8 +151,8 @@ package final class PeerLife: Sendable {
 
     // MARK: Waiting
 
-    /// Returns when operations may go ahead: when the peer takes part, or others have been looked for long enough; then its loader may help.
-    /// - Throws: `.notRunning`, `.shuttingDown`, `CancellationError`.
+    /// Waits until the peer has joined its cluster, or until discovery has taken so long that operations should fall back on the loader.
+    /// - Throws: `.notRunning`, `.shuttingDown` or `CancellationError`.
     package func started() async throws {
         if isOpen.load(ordering: .acquiring) { return }
         let ends = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
@@ -182,7 +182,7 @@ package final class PeerLife: Sendable {
         }
     }
 
-    /// The end of the wait that all operations share; `own` when this is the first one.
+    /// Returns the deadline that all waiting operations share. The first operation to wait sets it to `own`.
     private func waitingEnds(_ own: Int64) -> Int64 {
         phase.withLock { phase in
             guard case .searching(let transport, let shared) = phase else { return own }
@@ -191,7 +191,7 @@ package final class PeerLife: Sendable {
         }
     }
 
-    /// Once: web frameworks tend to hide the errors that the operations throw.
+    /// Logs a one-time warning if `run()` was never called, because web frameworks often hide the errors that operations throw.
     private func warnIfIdle() {
         guard case .idle = now, !hasWarned.exchange(true, ordering: .relaxed) else { return }
         logger.warning("a cache is used, but its peer was never run: call `run()` in a task, or give the peer to a ServiceGroup")

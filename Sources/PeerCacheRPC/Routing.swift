@@ -1,10 +1,10 @@
-/// Who owns what, as this peer sees it now. Immutable; replaced as a whole.
+/// An immutable snapshot of this peer's placement and member list, used to find the owner and replicas of a key.
 package final class Routing: Sendable {
     package let placement: Placement
     package let me: PeerID
-    /// Members that are placed.
+    /// The member list that corresponds to the placement.
     package let view: MembershipView?
-    /// This peer's place among the placement's members; nil: it is none.
+    /// This peer's index among the placement's members, or `nil` if it is not one of them.
     package let myIndex: Int?
 
     package init(placement: Placement, me: PeerID, view: MembershipView?) {
@@ -16,23 +16,23 @@ package final class Routing: Sendable {
 
     package var digest: UInt64 { placement.digest }
 
-    /// The other members that can be asked, in the order of their ids. O(members).
+    /// The other members that can receive requests, sorted by ID. This is O(members).
     package var present: [PeerID] { (view?.members ?? []).filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id) }
 
-    /// O(1).
+    /// Returns the owner of the key with this hash, in O(1).
     package func owner(_ hash: UInt64) -> PeerID? { placement.owner(of: Slot(hash: hash)) }
 
-    /// Whether this peer is the owner. O(1).
+    /// Returns whether this peer owns the key with this hash, in O(1).
     package func isOwned(_ hash: UInt64) -> Bool { myIndex != nil && placement.ownerIndex(hash: hash) == myIndex }
 
-    /// Whether this peer holds the slot for caches of so many copies. O(copies).
+    /// Returns whether this peer is a replica of the slot for caches with the given number of copies, in O(copies).
     package func isHolder(_ slot: Slot, copies: Int) -> Bool { myIndex.map { placement.isHolder($0, of: slot, copies: copies) } ?? false }
 
-    /// Owner first, then the copies. Fewer than `copies` in a small cluster.
+    /// Returns the key's replicas, starting with the owner. A small cluster may have fewer than `copies`.
     package func holders(_ hash: UInt64, copies: Int) -> [PeerID] { placement.peers(of: Slot(hash: hash), copies: copies) }
 }
 
-/// The current routing. Replaced on membership changes, off the hot path; read under one short lock.
+/// Holds the current `Routing`. Membership changes replace it off the hot path, and requests read it under a briefly held lock.
 package final class RoutingTable: Sendable {
     private let current: Lock<Routing>
     private let changes: ChangeSignal
@@ -49,7 +49,7 @@ package final class RoutingTable: Sendable {
         changes.notify()
     }
 
-    /// Waits until the digest is another one, at most until the deadline. False: it is still the same.
+    /// Waits until the placement's digest differs from `digest`. Returns `false` if the deadline passes first.
     package func waitForChange(of digest: UInt64, deadlineNanoseconds: Int64) async -> Bool {
         await changes.wait(until: deadlineNanoseconds) { routing.digest != digest }
     }

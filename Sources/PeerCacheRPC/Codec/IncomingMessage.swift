@@ -13,11 +13,11 @@ package struct IncomingMessage {
     package var key: UnsafeRawBufferPointer { wire.key }
     package var body: UnsafeRawBufferPointer { wire.value }
     package var content: ContentView { ContentView(wire) }
-    /// Whether a stored value is sent with its tags. Peers of commit a5176cb only get them on request.
+    /// Whether the response should include the value's tags. Peers running commit a5176cb receive them only on request.
     package var wantsTags: Bool { wire.flags.contains(.tags) || reply.acceptsTags }
     /// How long the sender waits, in nanoseconds, or nil if it has set no limit.
     package var timeout: Int64? { wire.deadlineMilliseconds == 0 ? nil : Int64(wire.deadlineMilliseconds) * 1_000_000 }
-    /// The monotonic time at which the sender of a message that has just arrived gives up.
+    /// The monotonic time at which the sender gives up, assuming that the message has just arrived.
     package var deadline: Int64 { timeout.map { ClusterClock.monotonicNanoseconds + $0 } ?? .max }
     /// The latest time at which a write may be stamped, in milliseconds since 1970.
     package var writeLimit: UInt64 { wire.limitMilliseconds }

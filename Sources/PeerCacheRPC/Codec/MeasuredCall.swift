@@ -2,10 +2,10 @@
 internal import Tracing
 #endif
 
-/// One call to another peer, for metrics, and for the trace of whoever calls.
+/// Records the duration of one request to another peer, and adds a span for it to the caller's trace.
 ///
-/// Spans are there with the package's trait `Tracing` alone, and only where the calling task has a `InstrumentationContext`: without one a call looks at
-/// one task-local value.
+/// A span is created only if the package's `Tracing` trait is enabled and the calling task has an `InstrumentationContext`. Without a
+/// context, tracing costs one task-local lookup.
 struct MeasuredCall {
     private let connection: PeerConnection
     private let began: Int64
@@ -31,7 +31,7 @@ struct MeasuredCall {
         #endif
     }
 
-    /// `encode` appends the call's request. Under the connection's lock, so no tracer is called.
+    /// Calls `encode` to append the request, and attaches the trace. This runs under the connection's lock, so it must not call a tracer.
     mutating func encode(into frames: inout OutboundFrames, _ encode: (inout OutboundFrames) -> Void) {
         #if Tracing
         frames.trace = trace
@@ -96,14 +96,14 @@ func continueTrace(_ trace: UnsafeRawBufferPointer, _ body: () -> Void) {
 
 #if Tracing
 
-/// What tracers hand from process to process: names and values, each ended by a zero byte.
+/// Encodes the trace context that is propagated between processes, as a sequence of null-terminated names and values.
 private enum TraceCarrier {
     private struct Pairs: Injector, Extractor {
         func inject(_ value: String, forKey key: String, into carrier: inout [String: String]) { carrier[key] = value }
         func extract(key: String, from carrier: [String: String]) -> String? { carrier[key] }
     }
 
-    /// Empty: there is nothing to hand on, or more than a request may bring.
+    /// Returns the encoded context. The result is empty if there is nothing to propagate, or if it would exceed the size limit.
     static func bytes(of context: InstrumentationContext) -> [UInt8] {
         var pairs: [String: String] = [:]
         InstrumentationSystem.instrument.inject(context, into: &pairs, using: Pairs())
@@ -124,7 +124,7 @@ private enum TraceCarrier {
 }
 
 extension Span {
-    /// By OpenTelemetry's conventions for databases. Neither keys nor values.
+    /// Sets attributes that follow OpenTelemetry's database conventions. Keys and values are never recorded.
     fileprivate func describe(cluster: String) {
         attributes["db.system.name"] = "peercache"
         attributes["db.namespace"] = cluster
@@ -143,7 +143,7 @@ extension Span {
 }
 
 extension ResponseStatus {
-    /// Not those that are answers, or send the caller elsewhere.
+    /// Whether the status marks a span as failed. Ordinary results and redirects do not.
     fileprivate var isFailure: Bool {
         switch self {
         case .ok, .absent, .load, .held, .removed, .superseded, .forgotten, .notOwner, .notHolder, .noLoader, .abstained, .overtaken: false
@@ -155,7 +155,7 @@ extension ResponseStatus {
 }
 #endif
 
-/// What calls to other peers are for.
+/// The categories by which requests to other peers are grouped in latency metrics.
 package enum CallKind: Int, CaseIterable, Sendable {
     case read, write, copy, move, vote
 

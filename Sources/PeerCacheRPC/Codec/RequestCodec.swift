@@ -4,7 +4,6 @@
 extension Message {
     package var kind: RequestKind { request.header(isRemoval: content?.isRemoval ?? false).kind }
 
-    /// Appends the message to a connection's frames.
     package func encode(id: UInt64, timeoutMilliseconds: UInt32, into frames: inout OutboundFrames) {
         var wire = request.header(isRemoval: content?.isRemoval ?? false)
         (wire.id, wire.deadlineMilliseconds, wire.type) = (id, timeoutMilliseconds, fingerprint)
@@ -122,7 +121,7 @@ extension Request {
 
     init(_ wire: WireRequest, from role: PeerRole) {
         func has(_ flag: RequestFlags) -> Bool { wire.flags.contains(flag) }
-        // Nobody can send invalidations to an observer.
+        // Observers do not receive invalidations, so they must not keep near-cache entries.
         let keepsNear = has(.near) && role == .peer
         var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.elsewhere)) }
         var scheme: QuorumScheme? { QuorumScheme(code: wire.scheme) }

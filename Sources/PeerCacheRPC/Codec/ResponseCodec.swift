@@ -1,5 +1,4 @@
 extension Response {
-    /// Decodes the response to a request of this kind.
     init(_ result: Result<PeerResponse, PeerCallError>, to kind: RequestKind) {
         switch result {
         case .success(let wire): self.init(wire, to: kind)
@@ -44,17 +43,17 @@ extension Response {
 
 /// Sends the response to one request. Use it once, from any thread.
 package struct Reply: Sendable {
-    /// The id of the request, or zero if its sender does not wait.
+    /// The ID of the request, or zero if the sender does not expect a response.
     package let id: UInt64
     package let connection: PeerConnection
 
-    /// Whether a value may be sent with tags that were not requested. A peer of a5176cb would see a miss if they did not fit its format.
+    /// Whether a value may be sent with unrequested tags. A peer running a5176cb would see a miss if they did not fit its format.
     package var acceptsTags: Bool { !connection.record.hasLegacyTags }
 
     package func refuse(_ status: ResponseStatus) { send(.refused(status)) }
 
-    /// Sends a response. A large value travels in chunks, and waits until the connection has room for it.
-    /// - Parameter hasRoom: The caller has already reserved that room.
+    /// Sends a response. A large value is sent in chunks, once the connection has buffer space for it.
+    /// - Parameter hasRoom: Whether the caller has already reserved that space.
     package func send(_ response: Response, hasRoom: Bool = false) {
         guard id != 0, let status = response.status else { return }
         var wire = WireResponse(id: id, status: status), value: ByteBuffer?, tags = ValueTags.empty, text = ""
@@ -72,7 +71,7 @@ package struct Reply: Sendable {
         case .noLoader(let miss): wire.miss = miss
         case .load(let lease, let old, let miss):
             if let old { put(old) }
-            // The presence of a time to live shows that there is an old value.
+            // A TTL signals that an old value is included, so one is set even if the value does not expire.
             (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
         case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
         case .inspected(.missing(let miss, let age, let removal)): (wire.miss, wire.ttlMilliseconds, wire.stamp) = (miss, age, removal)

@@ -1,21 +1,21 @@
-/// What the peer counts as a whole.
+/// The counters that a peer keeps across all of its caches.
 package enum PeerCounter: Int, CaseIterable, Sendable {
-    /// Calls to other peers, and those without an answer.
+    /// Requests sent to other peers, and requests that got no response.
     case peerRequests, peerErrors
-    /// Copies sent, and those that a full queue or a missing connection dropped.
+    /// Writes sent to replicas, and writes dropped because the queue was full or there was no connection.
     case copiesSent, copiesDropped
-    /// Invalidations of near copies told and heard, losses of them noticed here, and keys whose sharers lost their copies for want of room.
+    /// Near-cache invalidations sent and received, gaps detected in them, and keys invalidated because the sharer directory was full.
     case invalidationsSent, invalidationsReceived, invalidationGaps, sharersDisplaced
-    /// Acknowledged writes that the journal had no room for, and those that a next owner was told of.
+    /// Acknowledged writes that did not fit in the journal, and journal entries that were replayed to a new owner.
     case journalOverflows, journalReplays
-    /// Writes refused because their stamp was too far ahead.
+    /// Writes rejected because their stamp was too far in the future.
     case clockSkew
-    /// Buckets of slots that were made equal with another holder's, and entries shipped for that.
+    /// Buckets that anti-entropy has repaired, and the entries sent to other replicas during those repairs.
     case bucketsRepaired, entriesShipped
-    /// Reads that another holder answered while a slot was being gathered.
+    /// Reads that were forwarded to another replica and answered there while their slot was being taken over.
     case warmHits
-    /// Bytes of pages taken in.
+    /// Bytes received in transfer batches.
     case bytesPulled
-    /// Voters of strict caches that a read brought up to the value it found.
+    /// Read repairs sent to voters of strict caches.
     case writeBacks
 }

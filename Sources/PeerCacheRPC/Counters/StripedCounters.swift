@@ -1,30 +1,30 @@
 internal import CThreadNumber
 
-/// Counters that threads raise without sharing a cache line: each thread adds to the stripe of its own, a reader sums all stripes.
+/// A set of counters for hot paths. To avoid contention on cache lines, each thread adds to its own stripe, and a read sums all stripes.
 @usableFromInline
 package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>: Sendable where Name.RawValue == Int {
     @usableFromInline
     package final class Storage: Sendable {
         @inlinable static var stripes: Int { 16 }
         @usableFromInline let stride: Int
-        // Safe: the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
+        // This is safe because the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
         @usableFromInline nonisolated(unsafe) let words: UnsafeMutablePointer<Atomic<UInt64>>
 
         init(names: Int) {
-            stride = (names + 15) / 16 * 16  // whole pairs of cache lines: prefetchers fetch two
+            stride = (names + 15) / 16 * 16  // Round up to pairs of cache lines, because prefetchers fetch two at once.
             let count = stride * Self.stripes
             let raw = UnsafeMutableRawPointer.allocate(byteCount: count * 8, alignment: 128)
             words = raw.bindMemory(to: Atomic<UInt64>.self, capacity: count)
             for index in 0..<count { (words + index).initialize(to: Atomic(0)) }
         }
 
-        /// The new value of the thread's stripe.
+        /// Adds to a counter, and returns the new value of the current thread's stripe.
         @discardableResult
         @inline(__always)
         @inlinable
         package func add(_ name: Name, _ count: UInt64) -> UInt64 { add(at: name.rawValue, count) }
 
-        /// As ``add(_:_:)`` for one of the words that `names` made room for.
+        /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the `names` passed to the initializer.
         @discardableResult
         @inline(__always)
         @inlinable
@@ -33,7 +33,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             return words[stripe &* stride &+ index].wrappingAdd(count, ordering: .relaxed).newValue
         }
 
-        /// The sum over all threads. O(stripes).
+        /// Returns the counter's sum over all threads, in O(stripes).
         package func value(at index: Int) -> UInt64 {
             var sum: UInt64 = 0
             for stripe in 0..<Self.stripes { sum &+= words[stripe * stride + index].load(ordering: .relaxed) }
@@ -49,11 +49,11 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
 
     package init() {}
 
-    /// O(1), no lock.
+    /// Adds to a counter in O(1), without taking a lock.
     @inlinable
     package func add(_ name: Name, _ count: UInt64 = 1) { storage.add(name, count) }
 
-    /// The sum since the start. O(stripes).
+    /// Returns the counter's total, in O(stripes).
     package func value(_ name: Name) -> UInt64 { storage.value(at: name.rawValue) }
 }
 

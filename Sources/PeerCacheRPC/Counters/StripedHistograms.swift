@@ -1,8 +1,8 @@
-/// Histograms of durations that threads record without sharing a cache line: one for each case of `Series`.
+/// A set of duration histograms, one for each case of `Series`. They are striped so that threads do not contend for a cache line.
 package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Sendable>: Sendable where Series.RawValue == Int {
     package let buckets: DurationBuckets
     private let storage: StripedCounters<Series>.Storage
-    /// The counts of a series, then the sum of its durations.
+    /// The number of words per series: one count for each bucket, followed by the sum of the durations.
     private let width: Int
 
     package init(_ buckets: DurationBuckets) {
@@ -11,17 +11,17 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
         storage = StripedCounters<Series>.Storage(names: width * Series.allCases.count)
     }
 
-    /// Two additions, no lock.
+    /// Records a duration. This costs two atomic additions and takes no lock.
     package func record(_ series: Series, nanoseconds: Int64) {
         let start = series.rawValue * width
         storage.add(at: start + buckets.index(of: nanoseconds), 1)
         storage.add(at: start + width - 1, UInt64(max(0, nanoseconds)))
     }
 
-    /// From a reading of the monotonic clock until now.
+    /// Records the time elapsed since `began`, a reading of the monotonic clock.
     package func record(_ series: Series, since began: Int64) { record(series, nanoseconds: ClusterClock.monotonicNanoseconds &- began) }
 
-    /// All that was recorded since the start. O(buckets × stripes).
+    /// Returns the totals of a series, in O(buckets × stripes).
     package func reading(_ series: Series) -> HistogramReading {
         let start = series.rawValue * width
         return HistogramReading(
@@ -30,10 +30,10 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     }
 }
 
-/// One histogram at one moment, or what it gained between two.
+/// A snapshot of a histogram, or the difference between two snapshots.
 package struct HistogramReading: Sendable {
     package let buckets: DurationBuckets
-    /// For each bucket, not cumulative; the last has what is above all bounds.
+    /// The count in each bucket, not cumulative. The last bucket counts the durations that exceed all bounds.
     package var counts: [UInt64]
     /// The sum of all durations.
     package var nanoseconds: UInt64

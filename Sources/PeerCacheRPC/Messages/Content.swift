@@ -1,7 +1,7 @@
-/// What a write puts in place of what is held.
+/// The payload of a write, which replaces the key's stored entry.
 package enum Content: Sendable {
     case value(ByteBuffer, ttl: Duration?, isFill: Bool, tags: ValueTags = .empty)
-    /// The version of the data source, in caches that have versions; nil: newer than what is held.
+    /// A removal. In a versioned cache, `version` is its source version, and `nil` means that it is newer than the stored entry.
     case tombstone(version: UInt64? = nil)
     /// The loader found no value.
     case absence(ttl: Duration)
@@ -16,7 +16,7 @@ package enum Content: Sendable {
         }
     }
 
-    /// The value, when it has to travel in chunks.
+    /// The value if it is large enough to be sent in chunks, and otherwise `nil`.
     package var large: ByteBuffer? {
         if case .value(let value, _, _, _) = self, value.readableBytes > WireLimits.chunkBytes { value } else { nil }
     }
@@ -32,11 +32,11 @@ package enum Content: Sendable {
         }
     }
 
-    /// Nothing can be read when it is stored.
+    /// Whether the key has no value once this content is stored.
     package var isRemoval: Bool { if case .value = self { false } else { true } }
 }
 
-/// Content whose bytes are borrowed, as those of a request are.
+/// A `Content` that borrows its bytes, for example from a request's frame.
 package enum ContentView {
     case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0))
     case tombstone(version: UInt64?)
@@ -44,16 +44,16 @@ package enum ContentView {
 
 }
 
-/// What becomes of a key.
+/// The action that an update has decided to take on a key.
 package enum Change: Sendable {
     case keep
-    /// - Parameter keeps: what the value takes over from the held one.
+    /// - Parameter keeps: The attributes that the new value inherits from the stored one.
     case write(Content, keeps: Kept = [])
 
     package struct Kept: OptionSet, Sendable {
         package let rawValue: UInt8
 
-        /// It ends when the held one would have, whatever its own ttl.
+        /// The new value keeps the stored value's expiry time, regardless of its own TTL.
         package static let end = Kept(rawValue: 1)
         package static let tags = Kept(rawValue: 2)
 
@@ -62,18 +62,18 @@ package enum Change: Sendable {
     }
 }
 
-/// A value that a read found.
+/// The result of a successful read: an encoded value and its metadata.
 package struct Found: Sendable {
     package var bytes: ByteBuffer
-    /// The boxed value, when it was loaded in this process.
+    /// The boxed, decoded value, if it was loaded in this process.
     package var object: (any AnyObject & Sendable)?
     package var stamp: Stamp
-    /// Nil: does not expire.
+    /// The remaining TTL, or `nil` if the value does not expire.
     package var ttlMilliseconds: UInt64?
     package var source: ValueSource
-    /// Near copies may be made.
+    /// Whether the value may be put in the near cache.
     package var isCacheable = true
-    /// A peer of commit a5176cb does not report the tags of a value that it has just loaded.
+    /// The value's tags. A peer running commit a5176cb does not report them for a value that it has just loaded.
     package var tags = ValueTags.empty
 
     package init(
@@ -91,7 +91,7 @@ package struct Found: Sendable {
     }
 }
 
-/// A key as peers know it: its bytes, and their hash under the cache's secret, which says who holds it.
+/// An encoded key and its hash under the cache's secret. The hash determines which peers store the key.
 package struct HashedKey: Sendable {
     package let bytes: [UInt8]
     package let hash: UInt64
@@ -105,7 +105,7 @@ package struct HashedKey: Sendable {
     }
 }
 
-/// A key whose bytes are borrowed, as those of a request are.
+/// A `HashedKey` that borrows its bytes, for example from a request's frame.
 package struct KeyView {
     package let bytes: UnsafeRawBufferPointer
     package let hash: UInt64
@@ -113,10 +113,10 @@ package struct KeyView {
     package init(bytes: UnsafeRawBufferPointer, hash: UInt64) { (self.bytes, self.hash) = (bytes, hash) }
 }
 
-/// Where a read was answered. The public `ReadSource` describes the cases.
+/// Identifies where the result of a read came from. The public `ReadSource` documents the cases.
 package enum ValueSource: UInt64, Sendable { case near, own, peer, fallback, loaded, absent }
 
 extension Duration {
-    /// Saturates.
+    /// Creates a duration from milliseconds, clamping values above `Int64.max`.
     package init(milliseconds: UInt64) { self = .milliseconds(Int64(clamping: milliseconds)) }
 }

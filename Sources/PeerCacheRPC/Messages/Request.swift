@@ -1,6 +1,6 @@
-/// What one peer asks of another.
+/// A typed request from one peer to another.
 ///
-/// A ``Message`` adds the cache, the key, and a content or a body if the request has one. Each case names the ``Response`` that reports
+/// A ``Message`` adds the cache, the key, and the content or body if the request has one. Each case names the ``Response`` that reports
 /// success. `RequestCodec.swift` maps the cases to the wire format.
 package enum Request: Sendable {
     // MARK: Reads
@@ -12,11 +12,11 @@ package enum Request: Sendable {
     case getMany(keepsNear: Bool)
     /// Reads a key at a replica because the owner is unresponsive. Returns `value` or `absent`.
     case getFromReplica(allowsExpired: Bool)
-    /// Returns whatever the receiver has stored, even if its replica is out of sync, as `value` or `absent`.
+    /// Reads the receiver's stored entry, even if its replica is out of sync. Returns `value` or `absent`.
     case fetch(allowsExpired: Bool, onlyIfSmall: Bool)
-    /// Asks the owner of a strict cache's key to load it again. It has no response.
+    /// Asks the owner of a key in a strict cache to reload it. There is no response.
     case refresh(above: Stamp)
-    /// Reports how a caller's load has ended. The content is the value, or the text of the error. Returns `ok`, or a stale `value`.
+    /// Reports the result of a caller's load. The content is the value or the error's description. Returns `ok`, or a stale `value`.
     case endLease(UInt64, replacing: Stamp, LeaseOutcome)
     /// Returns the metadata of a key as `inspected`.
     case inspect
@@ -36,9 +36,9 @@ package enum Request: Sendable {
     case look(isReadOnly: Bool, wantsTurn: Bool)
     /// Stores the content if the key's latest stamp is still `expected`. Returns `written` or `superseded`.
     case change(begun: Stamp, expected: Stamp, turn: UInt64, keeps: Change.Kept)
-    /// Gives up a turn without writing. It has no response.
+    /// Releases an update lock without writing. There is no response.
     case endTurn(UInt64)
-    /// Empties the cache up to a stamp. Returns `ok`.
+    /// Removes all of the cache's entries up to a stamp. Returns `ok`.
     case clear(upTo: Stamp, RemovalScope)
     /// Applies the ``WireTagRemovals`` of the body. Returns `ok`.
     case removeTags(RemovalScope)
@@ -49,17 +49,17 @@ package enum Request: Sendable {
 
     /// Stores the content at a replica, under the owner's stamp. Returns `applied`.
     case replicate(Stamp)
-    /// Tells a replica which keys the owner has served. The body is the hashes of a ``RecentReads/Notice``.
+    /// Reports to a replica which keys the owner has served. The body contains the hashes of a ``RecentReads/Notice``.
     case noteReads
-    /// Changes nothing. Returns `clock`, after the receiver has handled all earlier requests.
+    /// Reads the receiver's replication progress. Returns `clock` once the receiver has handled all earlier requests.
     case readClock
     /// Renews the sender's ``OwnershipLease``. Returns `ok`.
     case renewLease
-    /// Asks for a report on slots, or says that the receiver has missed writes. The bodies are those of ``PageWriter``, as in the next two.
+    /// Requests a slot report, or notifies the receiver of missed writes. ``PageWriter`` encodes the bodies of this and the next two.
     case claim(placement: UInt64)
-    /// Asks for a transfer batch. A takeover only gets slots of primary-backup caches, and only under its placement.
+    /// Requests a transfer batch. A takeover receives only slots of primary-backup caches, and only if the placements match.
     case pull(isTakeover: Bool = false, allowsExpired: Bool = false, since: UInt64 = 0, placement: UInt64 = 0)
-    /// Asks which buckets differ.
+    /// Compares bucket digests, and returns the buckets that differ.
     case compare
 
     // MARK: Plug-ins
@@ -68,13 +68,13 @@ package enum Request: Sendable {
     case introduce
     /// Returns the receiver's status for the admin page, as a JSON `body`.
     case status
-    /// Offers the stamp of an `Everywhere` value. Returns `everywhere`.
+    /// Sends the stamp of the sender's `Everywhere` value for comparison. Returns `everywhere`.
     case compareEverywhere(Stamp, placement: UInt64)
-    /// Asks a voter what it knows of a key. Returns `value` or `vote`. The scheme is nil if the sender's is invalid.
+    /// Reads a voter's state for a key. Returns `value` or `vote`. The scheme is `nil` if the sender sent an invalid one.
     case quorumRead(QuorumScheme?, placement: UInt64, value: WantedValue)
     /// Stores the content at a voter. Returns `applied`.
     case quorumStore(QuorumScheme?, placement: UInt64, Stamp)
-    /// Makes a voter leave its earlier placements. The bodies are those of ``PageWriter``.
+    /// Fences a voter, so that it stops voting under its earlier placements. ``PageWriter`` encodes the bodies.
     case seal(placement: UInt64)
     /// Locks and reads the ``WireKeys`` of the body for a transaction. With the token 0, it only reads them.
     case lock(token: UInt64, waitMilliseconds: UInt64, isReadOnly: Bool, wantsValues: Bool = false, scheme: QuorumScheme? = nil)
@@ -87,29 +87,29 @@ package enum Request: Sendable {
     case outdate(digest: UInt64, expected: Stamp)
     /// Drops the entries of the ``BucketSet`` in the body, because another region may have written them. Returns `ok`.
     case outdateBuckets(placement: UInt64)
-    /// Hands over the ``BucketSet`` that a leaving peer still has to report. The message's cache name is the region. Returns `ok`.
+    /// Hands off the ``BucketSet`` that a leaving peer has yet to invalidate in the region given as the cache name. Returns `ok`.
     case owe
 
-    /// Who runs the loader if the key is missing.
+    /// Specifies which side runs the loader if the key is missing.
     package enum Loader: Sendable { case owner, callerIfOwnerCannot, caller }
 
-    /// How a load at a caller has ended. An `unstored` result goes only to the readers that wait for it.
+    /// The outcome of a load that ran at a caller. An `unstored` result is only passed to the waiting readers.
     package enum LeaseOutcome: Sendable { case loaded, unstored, failed, tooLong, abandoned }
 
     package enum WantedValue: Sendable { case none, ifSmall, always }
 }
 
-/// The circumstances of a removal that goes to all members.
+/// The parameters shared by removals that are sent to all members, such as `removeAll` and tag removals.
 package struct RemovalScope: Sendable {
     /// The removal is acknowledged only under this placement. Zero accepts any.
     package let placement: UInt64
-    /// Another region has sent the removal, and tells the remaining regions itself.
+    /// Whether the removal came from another region. That region notifies the remaining regions itself.
     package let isFromRegion: Bool
 
     package init(placement: UInt64 = 0, isFromRegion: Bool = false) { (self.placement, self.isFromRegion) = (placement, isFromRegion) }
 }
 
-/// A request together with what it refers to, ready to be sent.
+/// A request together with its cache, key and payload, ready to be sent.
 package struct Message: Sendable {
     package let request: Request
     package let cache: [UInt8]

@@ -1,7 +1,7 @@
-/// How a ``Request`` has ended. `ResponseCodec.swift` maps the cases to the wire format.
+/// The typed response to a ``Request``. `ResponseCodec.swift` maps the cases to the wire format.
 ///
-/// A `nearNumber` is the number of the owner's last invalidation before the response. If it is zero, the caller must not keep the value in
-/// its near cache. A `miss` says why the key was not stored when the request arrived.
+/// `nearNumber` is the sequence number of the owner's last invalidation before the response. If it is zero, the caller must not put the
+/// value in its near cache. `miss` is the reason why the key was not stored when the request arrived.
 package enum Response: Sendable {
     case ok
     case body(ByteBuffer)
@@ -12,26 +12,26 @@ package enum Response: Sendable {
     case absent(known: Stamp = .zero, miss: WireMiss? = nil)
     /// The key is not stored and the receiver cannot load it, or the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
-    /// The caller is to load the key, and then send `endLease`.
+    /// The caller has been granted the load lease. It must load the key and then send `endLease`.
     case load(lease: UInt64, replacing: Found?, miss: WireMiss?)
     case inspected(Inspection)
     case look(Look)
     case written(Stamp, nearNumber: UInt64 = 0)
-    /// The write has lost against a higher version of the data source.
+    /// The write was ignored because the stored entry has a higher source version.
     case superseded(Stamp)
     /// `skipped` has one byte for each pair, which is 1 if the pair has to be written separately.
     case writtenMany(skipped: ByteBuffer, firstStamp: Stamp)
-    /// What a replica or voter has done with a write that already had its stamp.
+    /// The result of applying an already stamped write at a replica or voter.
     case applied(ResponseStatus, Stamp = .zero)
     /// All writes of the receiver up to this clock reading have been replicated.
     case clock(copiedThrough: UInt64)
     case vote(QuorumRead.Answer)
-    /// - Parameter isUnsure: The key may have been written in the receiver's region too.
+    /// - Parameter isUnsure: Whether the key may also have been written in the receiver's region.
     case outdated(known: Stamp, isUnsure: Bool)
     /// The receiver's `Everywhere` value. The bytes are empty unless it is newer than the sender's.
     case everywhere(ByteBuffer, Stamp, schema: UInt64)
 
-    /// The receiver does not serve the key, or has another placement than the sender.
+    /// The receiver does not serve the key, or its placement differs from the sender's.
     case notOwner(placement: UInt64)
     case loadFailed(String = "")
     case timedOut(String = "")
@@ -61,28 +61,28 @@ package enum Response: Sendable {
     }
 }
 
-/// What a peer knows of a key, without its value.
+/// The metadata that a peer has for a key, returned by an `inspect` request.
 package enum Inspection: Sendable {
     case stored(Stamp, ttlMilliseconds: UInt64?)
     /// - Parameter removal: The stamp of the key's tombstone, or zero if it has none.
     case missing(WireMiss?, millisecondsAgo: UInt64?, removal: Stamp)
 }
 
-/// A key as its owner saw it when a change of it began. Whatever is written after that raises the guard.
+/// A key's value and stamp as read by its owner at the start of an update. Any later write raises the stamp, which reveals a conflict.
 package struct Look: Sendable {
-    /// The fresh value.
+    /// The value, or `nil` if it is missing or has expired.
     package var found: Found?
     package var guardStamp: Stamp
-    /// Of the owner's ``UpdateQueue``; 0: none.
+    /// The caller's update lock in the owner's ``UpdateQueue``, or 0 if it has none.
     package var turn: UInt64 = 0
 
     package init(found: Found?, guardStamp: Stamp, turn: UInt64 = 0) {
         (self.found, self.guardStamp, self.turn) = (found, guardStamp, turn)
     }
 
-    /// The guard of a locked write that replaces the value whatever it was. No key has this guard, so the write fails if the lock was lost.
+    /// The expected stamp of a locked write that overwrites any value. No key has this stamp, so the write fails if the lock was lost.
     package static let overwriteGuard = Stamp(clock: .max, origin: .max)
 
-    /// Such a write is propagated to other regions, like a `set`.
+    /// Whether the write overwrites any value. Such a write is propagated to other regions, like a `set`.
     package var isOverwrite: Bool { guardStamp == Self.overwriteGuard }
 }
