@@ -1,6 +1,6 @@
-/// Creates the parts of a peer's engine, connects them, and drives their periodic work.
+/// Creates the components of a peer's engine, connects them, and drives their periodic work.
 ///
-/// No part has a reference to this. Each gets the other parts that it needs in its initialiser.
+/// No component refers back to the engine. Each receives its dependencies in its initializer.
 package final class Engine: Sendable {
     package let cluster: Cluster
     package let store: ByteStore
@@ -13,21 +13,22 @@ package final class Engine: Sendable {
     package let links: CacheLinks
     package let updater: PlacementUpdater
     package let callers: RemoteCallers
-    /// Run the loaders of single keys and the calls of batch loaders. A loader that ignores cancellation counts until it ends.
+    /// The tasks that run single-key loaders and batch loaders. A loader that ignores cancellation counts until it returns.
     package let loaders: TaskOwner, batches: TaskOwner
     package let hotKeys = HotKeys()
     private let tagForwarder: TagRemovalForwarder
     private let lostOwners = LostOwners()
     private let loadsMax: Int
 
-    /// - Parameter memoryBytes: The peer's whole budget, of which the near cache and the queues get fixed shares.
+    /// - Parameter memoryBytes: The peer's total memory budget, of which the near cache and the queues get fixed shares.
     package init(
         cluster: Cluster, store: ByteStore, memoryBytes: Int, loadsMax: Int, isolationTimeout: Duration, replica: ReplicaConfiguration,
         gossip: GossipConfiguration
     ) {
         (self.cluster, self.store, self.loadsMax) = (cluster, store, loadsMax)
         (loaders, batches) = (TaskOwner(countMax: loadsMax), TaskOwner(countMax: loadsMax))
-        // The two share an eighth. An entry of 32 bytes among the sharers stands for a near-cache entry of some hundred at another peer.
+        // The near cache and the sharer directory together get an eighth of the budget. The directory needs less, because each of its
+        // 32-byte entries tracks a near-cache entry of a few hundred bytes on another peer.
         let sharerBytes = memoryBytes / 64, nearBytes = memoryBytes / 8 - sharerBytes
         let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)
@@ -77,7 +78,7 @@ package final class Engine: Sendable {
         tickLocally()
     }
 
-    /// Does the periodic work that needs no other peer.
+    /// Does the periodic work that does not involve other peers.
     package func tickLocally() {
         let now = cluster.clock.tick()
         _ = store.expire(now: now, entriesMax: 100_000)
@@ -90,13 +91,13 @@ package final class Engine: Sendable {
         for cache in caches.inUse { cache.tick() }
     }
 
-    /// Cancels all background tasks, and starts no further ones.
+    /// Cancels all background tasks, and prevents new ones from starting.
     package func cancelTasks() {
         for tasks in [loaders, batches, callers.batchAnswers, cluster.tasks] { tasks.stop() }
         cluster.changes.notify()
     }
 
-    /// Stops for good, and fails the operations that are still waiting.
+    /// Stops the engine permanently, and fails the operations that are still waiting.
     package func stop() {
         cluster.life.enter(.stopped)
         cancelTasks()
@@ -105,7 +106,7 @@ package final class Engine: Sendable {
     }
 }
 
-/// The parts that keep acknowledged writes safe while owners change or fail.
+/// Groups the components that protect acknowledged writes while owners change or fail.
 package struct WriteTracking: Sendable {
     package let copies: CopyTracker
     package let journal: WriteJournal

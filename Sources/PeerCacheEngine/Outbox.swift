@@ -1,20 +1,20 @@
-/// What the tier, or another region, has not been told yet: keys that have changed, without their values, and caches that were cleared. A pure value.
+/// A queue of the changed keys (without values) and cleared caches that have yet to be sent to the tier or another region. It does no I/O.
 package struct Outbox: Sendable {
     package typealias Waiter = @Sendable () -> Void
 
-    /// A key that has changed.
+    /// A key that was written or removed.
     package struct Change: Sendable {
         package let key: HeldKey
         package let hash: UInt64
-        /// Of the change, or of a later one.
+        /// The stamp of the latest change to the key.
         package var stamp: Stamp
     }
-    /// A cache of which nothing counts up to this stamp.
+    /// A cache that was cleared. All of its entries up to this stamp are invalid.
     package struct Floor: Sendable {
         package let cache: CacheIndex
         package var stamp: Stamp
     }
-    /// What is told at a time.
+    /// The items that are sent together.
     package struct Batch: Sendable {
         package var floors: [Floor] = []
         package var changes: [Change] = []
@@ -22,60 +22,58 @@ package struct Outbox: Sendable {
 
         package var isEmpty: Bool { floors.isEmpty && changes.isEmpty }
 
-        /// Of the keys.
         package var oldest: Stamp? { changes.map(\.stamp).min() }
 
-        /// Where the keys are.
         package var buckets: BucketSet { BucketSet(changes.map { BucketIndex(hash: $0.hash) }) }
 
         package func without(_ others: Batch?) -> Batch {
             guard let others, !others.isEmpty else { return self }
-            let keys = Set(others.changes.map(\.key)), caches = Set(others.floors.map(\.cache))  // asked for membership, never iterated
+            let keys = Set(others.changes.map(\.key)), caches = Set(others.floors.map(\.cache))  // Used only for lookups.
             return Batch(floors: floors.filter { !caches.contains($0.cache) }, changes: changes.filter { !keys.contains($0.key) })
         }
     }
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
-        /// It is part of a batch that is being told.
+        /// Whether the item is part of a batch that is being sent.
         var isOnItsWay = false
-        /// Writes that have their stamp, and cannot be seen yet: the tier would be told what was held before.
+        /// The number of writes that are stamped but not visible yet. Sending the key now would give the tier its previous value.
         var writes = 0
         var waiters: [Waiter] = []
     }
 
     private var changes: [HeldKey: Pending<Change>] = [:]
     private var floors: [CacheIndex: Pending<Floor>] = [:]
-    /// Keys that are to be told, from `next` on.
+    /// The keys to send, starting at index `next`.
     private var queue: [HeldKey] = []
     private var next = 0
     private let bytesMax: Int
     private var bytes = 0
     private var highest = Stamp.zero
 
-    /// Of an entry: its place in the table and the queue.
+    /// The bytes charged for each key's entries in the table and the queue, in addition to the key itself.
     private static let overhead = 192
     static let batchMax = 128
 
-    /// - Parameter bytesMax: when the noted keys take more, their caches are cleared where they were to be told.
+    /// - Parameter bytesMax: The memory limit for queued keys. Above it, the keys are replaced by requests to clear their caches.
     package init(bytesMax: Int) { self.bytesMax = bytesMax }
 
     package var count: Int { changes.count + floors.count }
     package var isEmpty: Bool { changes.isEmpty && floors.isEmpty }
 
-    /// Of the change that has waited longest; nil: none waits. A key that changes again and again counts from its last change. O(changes).
+    /// The stamp of the oldest pending item, or `nil` if there is none. Only the latest change to each key counts. This is O(changes).
     package var oldest: Stamp? { (changes.values.map(\.value.stamp) + floors.values.map(\.value.stamp)).min() }
 
-    /// Where the changes are that wait; of caches that were cleared: everywhere. O(changes).
+    /// The buckets that have pending changes, or all buckets if a clear is pending. This is O(changes).
     package var buckets: BucketSet { floors.isEmpty ? BucketSet(changes.values.map { BucketIndex(hash: $0.value.hash) }) : .all }
 
-    /// Whether something about a key is still to be told.
+    /// Returns whether a change to the key, or a clear of its cache, is pending.
     package func covers(_ key: HeldKey) -> Bool { floors[key.cache] != nil || changes[key] != nil }
 
-    // MARK: Taking notes
+    // MARK: Queuing
 
-    /// A key has changed.
-    /// - Parameter isBegun: it is about to, and is told after ``stored(_:)``.
-    /// - Returns: false: there were too many keys, and their caches are to be cleared instead.
+    /// Queues a changed key.
+    /// - Parameter isBegun: Whether the write is not visible yet. If so, the key is not sent until ``stored(_:)`` is called.
+    /// - Returns: `false` if the queue overflowed, in which case the affected caches will be cleared instead.
     @discardableResult
     package mutating func note(_ key: HeldKey, hash: UInt64, _ stamp: Stamp, isBegun: Bool = false) -> Bool {
         highest = max(highest, stamp)
@@ -92,15 +90,15 @@ package struct Outbox: Sendable {
         return false
     }
 
-    /// A write that was noted when it began can be seen, or was given up.
+    /// Allows a key to be sent, because a write that was queued with `isBegun` has become visible or was abandoned.
     package mutating func stored(_ key: HeldKey) {
         guard let pending = changes[key], pending.writes > 0 else { return }
         changes[key]?.writes -= 1
         if pending.writes == 1, !pending.isOnItsWay { queue.append(key) }
     }
 
-    /// Nothing of a cache counts any more, up to a stamp.
-    /// - Parameter keepsChanges: what was noted is still to be told.
+    /// Queues a clear of all of a cache's entries up to a stamp.
+    /// - Parameter keepsChanges: Whether the queued keys must still be sent, instead of being subsumed by the clear.
     package mutating func clear(_ cache: CacheIndex, upTo stamp: Stamp, keepsChanges: Bool = false) {
         if let pending = floors[cache] {
             floors[cache]?.value.stamp = max(pending.value.stamp, stamp)
@@ -117,7 +115,7 @@ package struct Outbox: Sendable {
         next = 0
     }
 
-    /// Has the waiter called when all changes of a key that were noted have been told. False: they have.
+    /// Registers a waiter to be called once all queued changes to the key are acknowledged. Returns `false` if none is pending.
     package mutating func wait(for key: HeldKey, _ waiter: @escaping Waiter) -> Bool {
         if changes[key] != nil {
             changes[key]?.waiters.append(waiter)
@@ -129,16 +127,16 @@ package struct Outbox: Sendable {
         return true
     }
 
-    /// The same for the clearing of a cache.
+    /// Registers a waiter to be called once the clear of a cache is acknowledged. Returns `false` if none is pending.
     package mutating func wait(for cache: CacheIndex, _ waiter: @escaping Waiter) -> Bool {
         guard floors[cache] != nil else { return false }
         floors[cache]?.waiters.append(waiter)
         return true
     }
 
-    // MARK: Telling
+    // MARK: Sending
 
-    /// The next batch. Floors come first, alone: what is written after them has to be above them.
+    /// Returns the next batch to send. Clears go first, in their own batch, because later writes must be stored above their watermark.
     package mutating func take() -> Batch {
         var batch = Batch()
         for (cache, pending) in floors where !pending.isOnItsWay {
@@ -160,8 +158,8 @@ package struct Outbox: Sendable {
         return batch
     }
 
-    /// A batch has been told. What has changed meanwhile is told again.
-    /// - Returns: who waited for that.
+    /// Records that a batch was acknowledged. Items that changed while it was in flight are queued again.
+    /// - Returns: The waiters of the completed items, which the caller must call.
     package mutating func told(_ batch: Batch) -> [Waiter] {
         var waiters: [Waiter] = []
         for floor in batch.floors {
@@ -185,7 +183,7 @@ package struct Outbox: Sendable {
         return waiters
     }
 
-    /// Nobody knows whether a batch has been heard.
+    /// Requeues a batch that was not acknowledged.
     package mutating func putBack(_ batch: Batch) {
         for floor in batch.floors { floors[floor.cache]?.isOnItsWay = false }
         for change in batch.changes where changes[change.key] != nil {
@@ -194,7 +192,7 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Nothing can be told now, and nobody is to wait for that. The notes stay.
+    /// Removes and returns all waiters, so that they do not block while the destination is unreachable. The items stay queued.
     package mutating func releaseWaiters() -> [Waiter] {
         var waiters: [Waiter] = []
         for (key, pending) in changes where !pending.waiters.isEmpty {

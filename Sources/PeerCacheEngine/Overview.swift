@@ -1,10 +1,10 @@
-// PeerCacheEngine implements primary-backup caches on untyped keys and values. ``Engine`` creates its parts and connects them.
+// PeerCacheEngine implements primary-backup caches on untyped keys and values. ``Engine`` creates its components and connects them.
 //
 // - A read goes through `Client.swift`, `OwnerReads.swift` and `SingleFlight.swift`.
 // - A write goes through `Client.swift`, `OwnerWrites.swift` and `OwnerReplication.swift`.
-// - A change of the membership starts in `PlacementUpdater.swift`, and ``Replicator`` then moves the slots.
+// - A membership change starts in `PlacementUpdater.swift`, and ``Replicator`` then moves the slots.
 //
-// The engine does not know the optional features. They attach through the protocols in `Plugin.swift`.
+// The engine does not depend on the optional features. They attach through the protocols in `Plugin.swift`.
 
 @_exported public import PeerCacheNearCache
 @_exported public import PeerCacheRPC

@@ -1,4 +1,4 @@
-/// A feature that runs beside the engine, such as the tier or the voters of strict caches. Every method has an empty default.
+/// An optional feature that runs alongside the engine, such as the tier or the voters of strict caches. Every method has an empty default.
 package protocol Plugin: Sendable {
     /// Called once, before the peer listens.
     func start() async
@@ -7,7 +7,7 @@ package protocol Plugin: Sendable {
     /// Called when a leaving peer has handed off its slots. It should return within about a second.
     func drain() async
     func handle(_ event: PluginEvent)
-    /// Answers a request on its connection's event loop, or returns false if the request is not this plug-in's.
+    /// Handles a request on its connection's event loop, or returns `false` if the request is not meant for this plug-in.
     func answer(_ message: IncomingMessage) -> Bool
 }
 
@@ -19,18 +19,19 @@ extension Plugin {
     package func answer(_: IncomingMessage) -> Bool { false }
 }
 
+/// An event that the engine sends to all plug-ins.
 package enum PluginEvent {
     /// Sent every 100 ms.
     case tick
     /// Requests are about to be routed by a new placement. `didPlace` always follows.
     case willPlace(Routing)
-    /// A routing has been published, in which the `moved` slots have other owners than `before`.
+    /// A new routing has been published. The `moved` slots have different owners than in `before`.
     case didPlace(Routing, before: Placement, moved: [Slot])
-    /// What is posted now arrives before all requests. This is sent twice for each connection.
+    /// A connection has opened, and messages posted now arrive before all requests. This event is sent twice for each connection.
     case connectionOpened(PeerConnection)
     /// The peer continues under a new id, with an empty store.
     case newIdentity(PeerID)
-    /// Existing stamps would win against new ones, so they have to be discarded.
+    /// The clock has moved backwards. Existing stamps would win against new ones, so they must be discarded.
     case clockMovedBack
     case stopped
 }
@@ -46,18 +47,18 @@ package final class Plugins: Sendable {
     package func send(_ event: PluginEvent) { for plugin in all { plugin.handle(event) } }
 }
 
-/// Follows the changes of a cache, to pass them on to the tier or to other regions.
+/// Observes the changes to a cache in order to propagate them to the tier or to other regions.
 package protocol WriteObserver: Sendable {
     /// Whether ``began(_:hash:_:)`` and ``stored(_:)`` are to be called for a write at the key's owner.
     func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool
     /// A write has been stamped but is not visible yet. This runs under the store's lock.
     func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp)
-    /// That write is visible now, or has been abandoned.
+    /// A write that was passed to `began` has become visible or was abandoned.
     func stored(_ key: HeldKey)
     /// This peer has received a write as a replica.
     func replicated(_ hash: UInt64)
-    /// The values with one of the tags, or all values if `tags` is nil, have been removed on all members.
-    /// - Parameter isRelayed: An observer peer has made the removal, and every member gets this call on its behalf.
+    /// The values with one of the tags, or all values if `tags` is `nil`, have been removed on all members.
+    /// - Parameter isRelayed: Whether an observer peer made the removal, in which case every member gets this call on its behalf.
     func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool)
 }
 
@@ -66,18 +67,19 @@ extension WriteObserver {
     package func removed(tags _: [HashedTag]?, from _: UntypedCache, upTo _: Stamp, isRelayed _: Bool) {}
 }
 
-/// A store behind one cache, which the owner of a key reads before it runs the loader.
+/// An external store behind one cache. The owner of a key reads it before running the loader.
 package protocol BackingStore: AnyObject, WriteObserver {
     /// Looks up a key that no peer has, and fills the cache with its value under the lease.
     func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: Lease) async -> ReadThrough
     /// Queues a loaded value to be written to the store.
     func writeBehind(_ key: HeldKey, hash: UInt64, _ stamp: Stamp)
-    /// Calls `next` when the store has all writes of the key, or is unreachable.
+    /// Calls `next` once all writes of the key have reached the store, or the store is unreachable.
     func whenWritten(_ key: HeldKey, _ next: @escaping @Sendable () -> Void)
     /// Invalidates the cache's entries up to a stamp, and calls `next` when the store has recorded that or is unreachable.
     func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void)
 }
 
+/// The result of looking up a key in a `BackingStore`.
 package enum ReadThrough: Sendable {
     case found(LoadedValue)
     /// The store has no value for the key.
@@ -88,12 +90,12 @@ package enum ReadThrough: Sendable {
     var isNothing: Bool { if case .nothing = self { true } else { false } }
 }
 
-/// This peer's part in the quorums of strict caches, which replace the primary-backup protocol.
+/// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.
 package protocol Votes: AnyObject, Sendable {
     var scheme: QuorumScheme { get }
     /// Whether this peer votes on a slot under a placement.
     func contains(_ slot: Slot, placement: UInt64) -> Bool
     func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder
-    /// Answers a request that a key's owner gets, in place of ``KeyOwner``.
+    /// Serves a request that is addressed to a key's owner. For strict caches, this replaces ``KeyOwner``.
     func serve(_ request: CacheRequest)
 }

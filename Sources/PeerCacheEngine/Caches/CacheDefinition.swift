@@ -1,4 +1,4 @@
-/// Everything that distinguishes one cache from the others on a peer.
+/// The configuration from which the engine creates an `UntypedCache`.
 package struct CacheDefinition {
     package let name: String
     package let options: any CacheSettings
@@ -44,21 +44,21 @@ package protocol CacheSettings: Sendable {
     var throwsIfUnreachable: Bool { get }
 }
 
-/// What two registrations of a cache must have in common.
+/// Describes a cache's key type, value type and codec. All registrations of a cache must agree on them.
 package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     package var key: String
     package var value: String
     package var codec: String
-    /// Values carry a version of their data source.
+    /// Whether values carry a source version.
     package var isVersioned: Bool
-    /// The types themselves; only for registrations in this process.
+    /// The identities of the Swift types, which can be compared only between registrations in this process.
     package var local: [ObjectIdentifier]
-    /// Values are objects, or collections of them: see ``ValueType``.
+    /// Whether values are class instances, or collections of them. See ``ValueType``.
     package var hasObjects = false
 
     package var description: String { "\(key) to \(value) by \(codec)" }
 
-    /// Nil: the cache is registered here. Otherwise what the peers compare that have registered it.
+    /// The fingerprint announced by the peers that registered the cache, or `nil` if it is registered locally.
     private var hostedFingerprint: UInt32?
 
     package init(key: String, value: String, codec: String, isVersioned: Bool, local: [ObjectIdentifier]) {
@@ -77,13 +77,13 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
 
     package var isHosted: Bool { hostedFingerprint != nil }
 
-    /// Whether a cache of these types takes the place of one of `others`.
+    /// Returns whether a registration with these types replaces an existing one with the types `others`.
     package func replaces(_ others: CacheTypes) -> Bool {
         if isHosted { return others.isHosted && self != others }
         return self != .untyped && (others == .untyped || others.isHosted)
     }
 
-    /// What peers compare. 0 of those without types, which means "not checked".
+    /// A hash of the types that peers compare. It is 0 for an untyped cache, which disables the check.
     package var fingerprint: UInt32 {
         if let hostedFingerprint { return hostedFingerprint }
         return self == .untyped ? 0 : max(1, UInt32(truncatingIfNeeded: publicHash("\(key)\u{0}\(value)\u{0}\(codec)")))

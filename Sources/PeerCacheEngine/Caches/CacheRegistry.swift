@@ -1,15 +1,12 @@
-/// The caches of a peer, by name and by their index in the store.
+/// Holds a peer's caches, and looks them up by name or by their index in the store.
 package final class CacheRegistry: Sendable {
     private struct State {
-        /// The valid caches, in the order of their registration.
         var all: [UntypedCache] = []
-        /// The valid caches by their index in the store.
         var byIndex: [CacheIndex: UntypedCache] = [:]
         /// Includes the caches whose registration has failed.
         var byName: [String: UntypedCache] = [:]
-        /// By the public hash of the name, for requests that bring the name as bytes.
+        /// The valid caches by the public hash of their name, for requests that carry the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
-        /// The error of the first registration that has failed.
         var problem: (any Error)?
         /// Caches that may still be in use although they have been replaced or their peer has been released.
         var released: [ReleasedCache] = []

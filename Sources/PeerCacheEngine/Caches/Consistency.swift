@@ -1,37 +1,37 @@
-/// How callers of this process read and write keys: by the key's owner (``FastCache``), or by a quorum of its voters (``StrictCache``). An option that
-/// changes how keys are read or written has its place behind these functions.
+/// The strategy by which local callers read and write keys: through the key's owner (``FastCache``) or a quorum of its voters
+/// (``StrictCache``). An option that changes how keys are read or written belongs behind this protocol.
 package protocol Consistency: Sendable {
-    /// - Parameter offers: the caller would load the key itself.
+    /// - Parameter offers: Whether the caller can load the key itself.
     func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome
-    /// The fresh value that is held of a key, wherever that is. Neither loads nor waits for a load.
+    /// Returns the key's fresh value from whichever peer stores it, without starting or waiting for a load.
     func readHeld(_ key: HashedKey) async throws -> Found?
-    /// An expired value that any holder has, for a loader that failed while the owner did not answer.
+    /// Returns an expired value from any replica. This is the last resort when the owner is unresponsive and the local load has failed.
     func expired(_ key: HashedKey) async -> Found?
     /// Reads many keys at once. A key whose answer is `open` has to be read separately.
     func readMany(_ keys: KeyList) async throws -> [ManyAnswer]
     func write(_ content: Content, to key: HashedKey) async throws -> Written
-    /// Changes what is held of a key, without loading. `decide` runs again if another write came first.
+    /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write.
     func change<Result>(_ key: HashedKey, _ decide: (Found?) throws -> (Change, Result)) async throws -> Result
 }
 
-/// What this peer does with keys that it owns or holds, for all who ask: ``KeyOwner`` in fast caches, ``StrictCache`` in strict ones.
+/// The owner-side operations that serve local and remote callers. ``KeyOwner`` and ``StrictCache`` implement it for the two cache kinds.
 package protocol KeyHolder: Sendable {
-    /// Whether what the own store holds of a key may be used without asking anybody.
+    /// Returns whether the key's local entry may be used without consulting other peers.
     func mayUseHeld(_ hash: UInt64) -> Bool
-    /// What this peer, the key's owner, holds that may stand in for its loader.
-    /// - Parameter known: the highest stamp that the reader knows of.
+    /// Returns the local value or cached absence that the key's owner may serve instead of the loader's result.
+    /// - Parameter known: The latest stamp that the reader knows for the key.
     func recall(_ key: HashedKey, known: Stamp) -> Recalled?
-    /// Loads a key that this peer owns, for all who wait.
+    /// Finds or loads a key that this peer owns, on behalf of all waiting readers.
     func findOrLoad(_ key: HashedKey, lease: Lease) async -> LoadResult
-    /// Whether this peer knows what was stored and dropped in the key's slot.
+    /// Returns whether this peer has the key's slot, including its eviction watermarks.
     func isHeld(_ hash: UInt64) -> Bool
 }
 
-/// What a read ends in.
+/// The result of a read, which is either final or asks the caller to load the key.
 package enum ReadOutcome: Sendable {
-    /// Nil: the key has no value.
+    /// The value, or `nil` if the key has none.
     case found(Found?)
-    /// The caller is to load the key, and to end the lease.
+    /// The caller must load the key and then end the lease.
     case lease(LoadLease)
 
     /// The value that was found, or the one that the lease is to replace.
@@ -43,20 +43,20 @@ package enum ReadOutcome: Sendable {
     }
 }
 
-/// What a load began with: what it brings is stored under this stamp, and only while the same peers hold the key.
+/// The state captured when a load begins. The result is stored under this stamp, and only if the placement has not changed since.
 package struct Lease: Sendable {
     package var stamp: Stamp
-    /// Digest of the placement.
+    /// The digest of the placement.
     package var placement: UInt64
-    /// What is held with this stamp, or an earlier one, is not good enough; zero: whatever is held is.
+    /// Cached entries with this stamp or an older one are ignored. Zero accepts any entry.
     package var replaced = Stamp.zero
 
 }
 
-/// A write that is done.
+/// The result of a completed write.
 package struct Written: Sendable {
     package var stamp: Stamp
-    /// A near copy of what was written may be made.
+    /// Whether the written value may be put in the near cache.
     package var isCacheable: Bool
 
     package init(stamp: Stamp, isCacheable: Bool) { (self.stamp, self.isCacheable) = (stamp, isCacheable) }

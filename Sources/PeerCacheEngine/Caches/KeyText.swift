@@ -1,4 +1,4 @@
-/// A key in a message: its text in quotes, with everything escaped but printable ASCII; in hexadecimal when it is no text. Cut to 64 bytes.
+/// Formats up to 64 bytes of a key for a message. Text is quoted and escaped to printable ASCII, and other keys are shown in hexadecimal.
 package struct KeyText: CustomStringConvertible {
     private static let bytesMax = 64
     private let bytes: [UInt8]
@@ -14,7 +14,7 @@ package struct KeyText: CustomStringConvertible {
     }
 
     private func text(of shown: ArraySlice<UInt8>) -> String? {
-        // The cut may go through a character.
+        // Truncation may have split a UTF-8 sequence, so drop up to three more bytes.
         for cut in 0..<(shown.count < bytes.count ? 4 : 1) {
             guard let text = String(validating: shown.dropLast(cut), as: UTF8.self) else { continue }
             return text.isForPeople ? text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() : nil
@@ -24,7 +24,7 @@ package struct KeyText: CustomStringConvertible {
 }
 
 extension String {
-    /// Whether it has no other control characters than line breaks and tabulators: numbers and ids as bytes can be UTF-8 by chance.
+    /// Whether the only control characters are line breaks and tabs. This rules out binary numbers and IDs that happen to be valid UTF-8.
     package var isForPeople: Bool {
         unicodeScalars.allSatisfy { 0x20..<0x7F ~= $0.value || $0.value >= 0xA0 || [0x09, 0x0A, 0x0D].contains($0.value) }
     }

@@ -24,28 +24,28 @@ extension WireMiss {
 }
 
 extension UntypedCache {
-    /// What became of a key here, or of what was held before its present value. One look at the store, under its lock.
+    /// Returns how and when the key's previous entry left the local store. This is a single lookup under the store's lock.
     func past(_ key: HashedKey) -> KeyPast? {
         key.withView { store.past(id(key.hash), $0.bytes.bytes, now: freshness(at: cluster.clock.tick())) }
     }
 
-    /// Why this peer, the owner of a key, has or had nothing.
+    /// Returns the reason for a miss on a key that this peer owns.
     package func missReason(_ key: HashedKey) -> WireMiss {
         if let past = past(key) { return WireMiss(past.fate) }
         return lostOwners.covers(key.slot, copies: options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
     }
 
-    /// A read of this process missed.
+    /// Records a miss by a local caller.
     /// - Parameters:
-    ///   - source: `loaded` or `absent`.
-    ///   - told: what the owner said, or the codec; nil: this peer is the owner, or the read has noted in the ``trail`` what it knows.
+    ///   - source: Either `loaded` or `absent`.
+    ///   - told: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``trail``.
     func missed(_ key: HashedKey, _ source: ValueSource, _ told: WireMiss?) {
         let reason = told ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : trail.lastMiss(key.hash))
         counters.add(reason?.counter ?? .missedUntold)
         trail.note(key.hash, source, reason)
     }
 
-    /// What this peer knows of a key, for `explain` and for samples of near-cache hits.
+    /// Returns the key's local metadata, for `explain` and for checking sampled near-cache hits.
     package func inspect(_ key: HashedKey) -> Inspection {
         let info = key.withView(heldInfo).flatMap { cluster.isOver($0.expiry) ? nil : $0 }
         if let info, !info.isTombstone { return .stored(info.stamp, ttlMilliseconds: millisecondsLeft(info)) }
@@ -58,12 +58,12 @@ extension UntypedCache {
     }
 }
 
-/// Knows which slots have lost all of their holders lately.
+/// Tracks which slots have recently lost all of their replicas, so that misses on their keys can be reported as `ownerLost`.
 final class LostOwners: Sendable {
     private struct State: Sendable {
-        /// Until when they count, in milliseconds since 1970.
+        /// The peers that died, each with the time at which its record expires, in milliseconds since 1970.
         var dead: [PeerID: UInt64] = [:]
-        /// Of the moments before peers died, the oldest first.
+        /// The placements that were in effect just before peers died, oldest first.
         var placements: [(before: Placement, until: UInt64)] = []
 
         mutating func forget(now: UInt64) {
@@ -72,12 +72,12 @@ final class LostOwners: Sendable {
         }
     }
     private let state = Lock(State())
-    /// Then most of what was lost has been loaded again, and keys are rather new.
+    /// How long a death is remembered. By then most lost values have been reloaded, so a miss is more likely to be for a new key.
     private static let rememberedMilliseconds: UInt64 = 600_000
     private static let placementsMax = 4
 
-    /// A member list has taken the place of another one.
-    /// - Parameter now: in milliseconds since 1970.
+    /// Records the peers that are dead in a new member list but were placed in the previous one.
+    /// - Parameter now: The current time, in milliseconds since 1970.
     func follow(_ view: MembershipView, after before: Routing, now: UInt64) {
         let placed = Set(before.view?.placed.map(\.id) ?? [])
         let died = view.members.filter { $0.status == .dead && placed.contains($0.record.id) }.map(\.record.id)
@@ -91,7 +91,7 @@ final class LostOwners: Sendable {
         }
     }
 
-    /// Whether a slot's holders, as they were before peers died, are all dead.
+    /// Returns whether all replicas that the slot had in one of the remembered placements have died.
     func covers(_ slot: Slot, copies: Int, now: UInt64) -> Bool {
         state.withLock { state in
             if state.placements.isEmpty { return false }

@@ -1,8 +1,8 @@
-/// Remembers where the last reads of some keys were answered, for `explain`: a fixed table, one word a key, newest wins.
+/// Records where recent reads were served, for `explain`. The table has a fixed size and one word per key, and collisions overwrite.
 package struct ReadTrail: Sendable {
     private final class Words: Sendable {
         static let count = 1024
-        // Safe: the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
+        // This is safe because the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
         nonisolated(unsafe) let base: UnsafeMutablePointer<Atomic<UInt64>>
 
         init() {
@@ -17,19 +17,18 @@ package struct ReadTrail: Sendable {
     }
     private let words = Words()
 
-    /// One store.
-    /// - Parameter miss: why nothing was held.
+    /// Records the source of a read, and the reason if it missed. This costs one atomic store.
     package func note(_ hash: UInt64, _ source: ValueSource, _ miss: WireMiss? = nil) {
         let code = miss.map { UInt64($0.rawValue) } ?? 0
         words.base[Int(hash & UInt64(Words.count - 1))].store(hash & ~63 | code << 3 | source.rawValue, ordering: .relaxed)
     }
 
-    /// Nil: not read lately, or displaced by another key.
+    /// Returns the source of the key's last read, or `nil` if none is recorded or another key has overwritten it.
     package func last(_ hash: UInt64) -> ValueSource? {
         word(hash).flatMap { ValueSource(rawValue: $0 & 7) }
     }
 
-    /// Why the last read of a key missed; nil: it did not, or is not remembered.
+    /// Returns why the key's last read missed, or `nil` if it was a hit or is not recorded.
     package func lastMiss(_ hash: UInt64) -> WireMiss? {
         word(hash).flatMap { WireMiss(rawValue: UInt32($0 >> 3 & 7)) }
     }

@@ -1,7 +1,7 @@
-/// Listing keys: all members are asked for those of the next buckets. What a page says ends where the first of them stopped.
+/// Lists a cache's keys page by page. Every member is queried, and the page ends at the earliest bucket where any of them stopped.
 extension UntypedCache {
-    /// - Parameter cursor: a bucket, so that it means the same on all peers.
-    /// - Returns: keys, and the bucket to go on with; nil: there are no more.
+    /// - Parameter cursor: The index of the first bucket to list. A bucket index has the same meaning on all peers.
+    /// - Returns: A page of keys, and the cursor for the next page, or `nil` if this is the last one.
     package func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) {
         let cursor = max(0, cursor)
         guard cursor < BucketIndex.count else { return ([], nil) }
@@ -14,12 +14,12 @@ extension UntypedCache {
                 throw EngineError(
                     .peerUnreachable, "cache \"\(name)\": a member does not answer, or the members do not agree yet on who they are")
             }
-            // A member that does not answer is about to be declared dead, and others are about to hear of a new one.
+            // Wait briefly. An unresponsive member will soon be declared dead, and news of a new member will soon reach the others.
             _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 20_000_000)
         }
     }
 
-    /// Nil: too few have answered.
+    /// Lists one page under the given routing, or returns `nil` if too few members responded.
     private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
         // In strict caches no single peer knows all keys of a slot.
         let first = WireListing(next: cursor, slots: scheme == nil ? SlotSet() : SlotSet(Slot.all))
@@ -30,8 +30,8 @@ extension UntypedCache {
         for answer in answers { page.add(answer, secret) }
         let doubtful = page.doubtful
         if !doubtful.isEmpty {
-            // Whoever held these slots before keeps them until the new holder has all. So either the former one still lists a key, or the new one does
-            // when it is asked after that.
+            // Some slots are being transferred, and a former replica keeps such a slot until the new one is complete. Two passes therefore
+            // find every key: either the former replica lists it in the first pass, or the new one does in the second.
             for _ in 0..<2 {
                 guard let more = try await ask(WireListing(next: cursor, slots: doubtful), routing, deadline, silentMax: 0) else {
                     return nil
@@ -42,7 +42,7 @@ extension UntypedCache {
         let next = page.next, end = next < BucketIndex.count ? next : nil
         var keys: [[UInt8]] = [], open: [HashedKey] = []
         for (key, counted) in page.keys where BucketIndex(hash: counted.hash).index < next {
-            // So many voters can have missed its removal.
+            // This many voters may have missed the key's removal, so the key must be verified with a quorum read.
             if let scheme, counted.count <= scheme.copies - scheme.ackedBy {
                 open.append(HashedKey(bytes: key, hash: counted.hash))
             } else {
@@ -59,18 +59,18 @@ extension UntypedCache {
         return (keys, end)
     }
 
-    /// What the members have said.
+    /// Merges the listings that the members return.
     private struct Page {
         private let first: Int
         private(set) var next = BucketIndex.count
         private(set) var doubtful = SlotSet()
-        /// With the number of members that have listed each.
+        /// The listed keys, each with the number of members that listed it.
         private(set) var keys: [[UInt8]: (hash: UInt64, count: Int)] = [:]
 
         init(_ first: Int) { self.first = first }
 
         mutating func add(_ listing: WireListing, _ secret: HashSecret, counts: Bool = true) {
-            // A member that says nothing new would be asked for ever.
+            // Advance by at least one bucket, so that a member that makes no progress cannot cause an endless loop.
             next = min(next, max(first + 1, listing.next))
             doubtful.formUnion(listing.slots)
             listing.keys.withUnsafeBytes { bytes in
@@ -80,7 +80,7 @@ extension UntypedCache {
         }
     }
 
-    /// Asks all members that can be asked, this one included. Nil: more than `silentMax` have not answered under this placement.
+    /// Queries all present members, including this one. Returns `nil` if more than `silentMax` do not respond under this placement.
     private func ask(_ wanted: WireListing, _ routing: Routing, _ deadline: Deadline, silentMax: Int) async throws -> [WireListing]? {
         let value = wanted.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
@@ -105,7 +105,7 @@ extension UntypedCache {
         }
     }
 
-    /// What this peer lists. Nil: it has another placement.
+    /// Lists the keys in the local store, or returns `nil` if this peer has a different placement.
     func listing(_ wanted: WireListing, placement: UInt64) -> WireListing? {
         let routing = cluster.routing
         guard routing.digest == placement else { return nil }
@@ -123,8 +123,8 @@ extension UntypedCache {
 }
 
 extension CacheRequest {
-    /// Lists keys, beside the event loop: it may look at thousands of buckets. Only under the asker's placement, as two peers that see others
-    /// as the owner of a slot would both leave it out.
+    /// Serves a listing request off the event loop, because it may scan thousands of buckets. The placement must match the caller's,
+    /// because two peers that each consider the other to be a slot's owner would both omit the slot.
     func listKeys(under placement: UInt64) {
         guard let wanted = try? WireListing(message.body) else { return reply.refuse(.malformed) }
         callers.beside(reply.connection) { [cache, reply] in

@@ -1,11 +1,12 @@
-/// What this peer's own store has of the cache.
+/// Access to the cache's entries in the local store.
 extension UntypedCache {
     // MARK: Reading
 
-    /// The time to ask the store with for values that are fresh at `now`.
+    /// Returns the time to pass to the store so that it treats values in their stale window as expired.
     func freshness(at now: Tick) -> Tick { now.later(by: afterlife) }
 
-    /// Reads the own store; false: nothing fresh is held. `body` may run under the store's lock, and must not call the store. Not generic: that costs four times as much.
+    /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` may run under the store's lock,
+    /// so it must not call the store. This method is not generic, because that would make it four times slower.
     package func visitHeld(
         _ key: KeyView, upTo limit: Int = .max, orExpired: Bool = false, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
@@ -13,8 +14,8 @@ extension UntypedCache {
         return store.visit(id(key.hash), key.bytes.bytes, now: now, upTo: limit, withTags: withTags, body)
     }
 
-    /// A copy of what the own store holds.
-    /// - Parameter orExpired: also of a value that is over its time to live and held on; nothing is left of its life.
+    /// Returns a copy of the value in the local store.
+    /// - Parameter orExpired: Whether to also return an expired value that is still in its stale window. Its remaining TTL is zero.
     package func held(_ key: HashedKey, orExpired: Bool = false) -> Found? {
         var found: Found?
         var large = 0
@@ -34,14 +35,14 @@ extension UntypedCache {
         Found(bytes: bytes, stamp: info.stamp, ttlMilliseconds: millisecondsLeft(info), source: .own, tags: tags)
     }
 
-    /// Of an entry's time to live, rounded down; nil: it does not expire.
+    /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.
     package func millisecondsLeft(_ info: EntryInfo) -> UInt64? { cluster.millisecondsLeft(info.fresh(afterlife).expiry) }
 
-    /// As ``held(_:)`` for a long value: copied once, to where it stays.
-    /// - Parameter byteCount: as it was seen.
+    /// Like ``held(_:)`` for a large value, which is copied once, directly into its final buffer.
+    /// - Parameter byteCount: The size of the value when it was last seen.
     func heldLarge(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> Found? {
         var byteCount = byteCount
-        // It may be replaced by a longer one meanwhile.
+        // Retry if a larger value replaces this one before it is copied.
         for _ in 0..<3 {
             var bytes = ByteBuffer(), result = ReadResult.miss
             bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
@@ -63,22 +64,22 @@ extension UntypedCache {
         return nil
     }
 
-    /// What is held, removals included, without its value.
+    /// Returns the metadata of the key's entry, which may be a tombstone.
     package func heldInfo(_ key: KeyView) -> EntryInfo? { store.held(id(key.hash), key.bytes.bytes) }
 
-    /// The highest stamp that is known of a key: of what is held, or of what was dropped.
+    /// Returns the key's latest known stamp, which is the stamp of its entry, or the eviction watermark if it has none.
     package func guardStamp(_ key: KeyView) -> Stamp { store.guardStamp(id(key.hash), key.bytes.bytes) }
 
     package func guardStamp(_ key: HashedKey) -> Stamp { key.withView(guardStamp) }
 
-    /// Of the data source; 0 in caches without versions.
+    /// Returns the value's source version, or 0 if the cache is not versioned.
     package func version(of found: Found) -> UInt64 {
         types.isVersioned ? found.bytes.withUnsafeReadableBytes { SourceVersion.read($0) } ?? 0 : 0
     }
 
     // MARK: Writing
 
-    /// Stores content under the stamp that `mint` returns for the key's guard; nil: nothing is stored.
+    /// Stores content under a new stamp. `mint` receives the key's latest known stamp, and can return `nil` to cancel the write.
     package func write(_ content: ContentView, to key: KeyView, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
         let id = id(key.hash), now = cluster.clock.tick()
         return switch content {
@@ -86,12 +87,12 @@ extension UntypedCache {
             store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, mint: mint)
         case .tombstone(let version):
             store.remove(id, key.bytes.bytes, version: version, keep: cluster.tombstoneExpiry(), now: now, mint: mint)
-        // Only loads bring it, and they have their stamp.
+        // This is not expected here, because only loads produce an absence, and they already have a stamp.
         case .absence: store.remove(id, key.bytes.bytes, keep: cluster.tombstoneExpiry(), now: now, mint: mint)
         }
     }
 
-    /// Stores content that has its stamp, unless something newer is known.
+    /// Stores content that is already stamped, unless the key's latest known stamp is newer.
     package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         let id = id(key.hash), now = cluster.clock.tick()
         // A value that is read back from the tier is stored as a fill too, but it has no data source.
@@ -107,11 +108,11 @@ extension UntypedCache {
         }
     }
 
-    /// Stores what another holder has, with its stamp. False: something newer is or was here.
+    /// Stores a value from another replica under its original stamp. Returns `false` if this peer has or had a newer entry.
     @discardableResult
     func takeIn(_ found: Found, as key: HashedKey) -> Bool { takeIn(found, as: key, ttl: ttl(of: found)) }
 
-    /// - Parameter ttl: from the stamp on.
+    /// - Parameter ttl: The value's TTL, measured from its stamp.
     @discardableResult
     func takeIn(_ found: Found, as key: HashedKey, ttl: Duration?) -> Bool {
         return key.withView { key in
@@ -119,7 +120,7 @@ extension UntypedCache {
         } == .stored
     }
 
-    /// Time to live from the stamp on.
+    /// Returns the value's TTL measured from its stamp, instead of from now.
     package func ttl(of found: Found) -> Duration? {
         let now = cluster.milliseconds
         let age = now > found.stamp.milliseconds ? now - found.stamp.milliseconds : 0
@@ -127,14 +128,14 @@ extension UntypedCache {
     }
 }
 
-/// Near copies of the cache: those of this process, and those that others have of keys that this peer owns.
+/// Maintains the near cache of this process, and tracks other peers' near-cache entries for keys that this peer owns.
 extension UntypedCache {
-    // MARK: In this process
+    // MARK: Local near cache
 
-    /// Of the near store, to be taken before a search or a write; nil: no near copies are kept.
+    /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
     package func nearToken(_ hash: UInt64) -> NearStore.Token? { keepsNear ? near.token(hash: hash, cache: index.value) : nil }
 
-    /// Drops the near copy of a key that is older than the stamp, and refuses older ones from now on; nil: drops it whatever its stamp.
+    /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older ones from now on. `nil` drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
         key.withView { dropNear($0, below: stamp ?? cluster.mint(above: .zero)) }
     }
@@ -144,32 +145,31 @@ extension UntypedCache {
         _ = near.invalidate(hash: key.hash, cache: index.value, key: key.bytes, upTo: stamp)
     }
 
-    /// Near copies below this stamp are outdated by a write. A higher version may have replaced a higher stamp: then the floor is above it.
+    /// Returns the stamp below which a write invalidates near-cache entries. In a versioned cache, a write can replace an entry that has a
+    /// higher stamp. The eviction watermark then covers that entry.
     package func nearLimit(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
         types.isVersioned ? max(stamp, store.floor(of: BucketIndex(hash: hash))) : stamp
     }
 
-    // MARK: Of other peers
+    // MARK: Other peers' near caches
 
-    /// Notes that another peer is answered with a key's content as of `stamp`, which it may keep.
-    /// - Returns: for the answer; 0: it may not.
+    /// Registers `other` as a reader that may keep the key's value, as of `stamp`, in its near cache.
+    /// - Returns: The invalidation sequence number for the response, or 0 if the value must not be near-cached.
     private func share(_ hash: UInt64, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         guard keepsNear, scheme != nil || replicator.isServing(hash) else { return 0 }
         return coherence.share(hash, stamp, with: other, nearFor: options.nearLife)
     }
 
-    /// As ``visitHeld(_:upTo:orExpired:withTags:_:)``, for an answer to a peer. `body` also gets what the answer says of near copies; 0: none may be kept.
-    /// - Parameters:
-    ///   - reader: keeps a near copy if it may.
-    ///   - orExpired: also with a value that is over its time to live.
-    ///   - withTags: `body` gets the value's tags, too.
+    /// Like ``visitHeld(_:upTo:orExpired:withTags:_:)``, but for a response to another peer. `body` also receives the invalidation sequence
+    /// number for the response, which is 0 if the value must not be near-cached.
+    /// - Parameter reader: The peer to register for invalidations, or `nil` if it does not want a near-cache entry.
     package func visitHeld(
         _ key: KeyView, upTo limit: Int, for reader: PeerID?, now: Tick, orExpired: Bool = false, withTags: Bool = false,
         _ body: (EntryInfo, RawSpan, UInt64) -> Void
     ) -> Bool {
         var noted: (stamp: Stamp, near: UInt64)?
-        // Before the content is read, which happens without the store's lock: who replaces it after that finds the note and tells the
-        // reader. What was replaced between the two is seen by its stamp.
+        // The content is read without the store's lock, so register the reader first. Any later write then sends it an invalidation. A
+        // write between the two steps is detected by comparing the stamps.
         if let reader, let info = heldInfo(key), !info.isTombstone, info.valueBytes <= limit {
             noted = (info.stamp, share(key.hash, info.stamp, with: reader))
         }
@@ -180,13 +180,13 @@ extension UntypedCache {
         }
     }
 
-    /// For an answer with content that was read without the store's lock: it may have been replaced meanwhile.
+    /// Registers a reader for a value that was already read without the store's lock. Returns 0 if the value has since been replaced.
     func share(_ key: HashedKey, _ stamp: Stamp, with other: PeerID) -> UInt64 {
         let number = share(key.hash, stamp, with: other)
         return guardStamp(key) == stamp ? number : 0
     }
 
-    /// The same for what a load brought.
+    /// Registers a reader for the result of a load. Returns 0 if the result was not stored or has since been replaced.
     func share(_ result: LoadResult, _ key: HashedKey, with other: PeerID) -> UInt64 {
         guard case .value(let loaded) = result, loaded.isStored else { return 0 }
         return share(key, loaded.stamp, with: other)

@@ -1,6 +1,6 @@
 internal import CoreMetrics
 
-/// One cache without its types: keys and values are bytes, decoded values are objects.
+/// The type-erased implementation of a cache, at which every operation begins. Keys and values are bytes, and decoded values are objects.
 package final class UntypedCache: Sendable {
     package let cluster: Cluster
     package let store: ByteStore
@@ -22,41 +22,41 @@ package final class UntypedCache: Sendable {
     package let typeFingerprint: UInt32
     package let secret: HashSecret
     package let loader: ErasedLoader?
-    /// Why every operation of this handle throws.
+    /// The error that every operation throws if the cache's registration was invalid.
     package let failure: (any Error)?
-    /// Near copies are made. Never for a handle that failed: its values are of another type than those under its index.
+    /// Whether the near cache is used. It is off after a failed registration, because the entries under that index have another type.
     package let keepsNear: Bool
-    /// Values are objects that the application may change, so no two readers get the same one.
+    /// Whether values are mutable objects, in which case each reader gets its own instance.
     package let copiesObjects: Bool
-    /// Of a strict cache: on which slots this peer votes. Nil: a fast one.
+    /// The slots on which this peer votes if the cache is strict, or `nil` for a primary-backup cache.
     package let votes: (any Votes)?
     package let counters = StripedCounters<CacheCounter>()
-    /// Operations that failed, by the code of their error. See ``failed(_:)``.
+    /// Counts failed operations by error code. See ``failed(_:)``.
     package let errors = StripedCounters<ErrorKind>()
     package let metrics: CacheMetrics
     package let trail = ReadTrail()
     let sampler: NearSampler
-    /// Ticks for which values are held after their time to live.
+    /// The stale window: the number of ticks for which a value is kept after it expires.
     package let afterlife: UInt32
-    /// When reads of fresh values have them loaded again; nil: never.
+    /// The point in a value's lifetime after which a read triggers a refresh, or `nil` if values are not refreshed.
     let refreshPoint: RefreshPoint?
     package let jitter: Jitter
-    /// Something may stand in for the loader.
+    /// Whether a stored result, such as a stale value or a cached absence, may be returned instead of the loader's result.
     let recalls: Bool
-    /// For what may load on another peer.
+    /// The timeout for requests that may run a loader on another peer.
     package let loadPatience: Patience
     let hasWarnedOfSize = Atomic(false), hasWarnedOfTags = Atomic(false)
-    /// The number of reads that returned a miss because no peer that could have the value answered.
+    /// The number of reads that returned a miss because no replica of the key responded.
     package let unansweredReads = Atomic(0)
     /// Whether this peer has stored a value that a loader produced, on this peer or on another one.
     let hasStoredLoadedValue = Atomic(false)
-    /// Options that hold if any registration has set them: see ``adopt(keysAreSecret:throwsIfUnreachable:)``.
+    /// These options are enabled if any registration enables them. See ``adopt(keysAreSecret:throwsIfUnreachable:)``.
     private let hidesKeys = Atomic(false), throwsUnanswered = Atomic(false)
     package var keysAreSecret: Bool { hidesKeys.load(ordering: .relaxed) }
     package var throwsIfUnreachable: Bool { throwsUnanswered.load(ordering: .relaxed) }
-    /// Loads of keys that this peer owns, and those for callers of this process alone.
+    /// `loads` coalesces the loads of keys that this peer owns. `fallbackLoads` coalesces those that serve only local callers.
     package let loads: SingleFlight, fallbackLoads: SingleFlight
-    /// Of changes of keys that this peer owns.
+    /// Orders competing updates of keys that this peer owns.
     package let updateQueue = UpdateQueue()
     package let backingStore: (any BackingStore)?
     package let observers: [any WriteObserver]
@@ -94,8 +94,8 @@ package final class UntypedCache: Sendable {
         adopt(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
-    /// Takes over the options that protect sessions. A registration without types leaves all others as they are, also if another peer has told
-    /// of them.
+    /// Enables the options that protect sessions. These are the only options that an untyped registration can change on an existing cache,
+    /// even if that cache was announced by another peer.
     package func adopt(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
         if keysAreSecret {
             hidesKeys.store(true, ordering: .relaxed)
@@ -111,24 +111,24 @@ package final class UntypedCache: Sendable {
     /// Whether the loader or the backing store may have a value that no peer has.
     var maySupply: Bool { loader != nil || backingStore != nil }
 
-    /// The numbers of a strict cache; nil: it is a fast one.
+    /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
     package var scheme: QuorumScheme? { votes?.scheme }
 
-    /// Made for each use, without allocating: it holds a reference to this cache.
+    /// The strategy for reads and writes. It refers back to this cache, so it is created on each use, which does not allocate.
     package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { FastCache(cache: self) } }
 
-    /// What this peer does with keys that it owns, in fast caches.
+    /// The owner-side operations of a primary-backup cache.
     package var owner: KeyOwner { KeyOwner(cache: self) }
 
-    /// The same in any cache, as far as both kinds have it.
+    /// The owner-side operations that primary-backup and strict caches have in common.
     package var holder: any KeyHolder { if let votes { votes.strategy(for: self) } else { owner } }
 
     package func hash(_ key: [UInt8]) -> UInt64 { key.withUnsafeBytes { secret.hash($0) } }
 
     package func key(_ bytes: [UInt8]) -> HashedKey { HashedKey(bytes: bytes, hash: hash(bytes)) }
 
-    /// How long a value lives that is stored now.
-    /// - Parameter named: by the call or the loader; nil: nothing.
+    /// Returns the TTL for a value that is stored now.
+    /// - Parameter named: The TTL that the call or the loader specified, or `nil` to use the cache's TTL with jitter.
     package func ttl(_ named: Duration?, _ hash: UInt64) -> Duration? {
         named ?? options.ttl.map { jitter.shorten($0, hash: hash, clock: cluster.clock.reading()) }
     }
@@ -155,8 +155,8 @@ package final class UntypedCache: Sendable {
         if failure == nil, isReloadable { try? store.setReloadable(index) }
     }
 
-    /// Fails everybody who waits for a load: nobody calls ``tick()`` any more. Near copies are misses from now on and none is made, as nobody
-    /// tells any more which are outdated.
+    /// Fails all callers that are waiting for a load, because ``tick()`` will no longer time them out. It also disables the near cache
+    /// permanently, because this peer will receive no more invalidations.
     package func stop() {
         near.raiseCacheFloor(index.value, to: Stamp(clock: .max, origin: 0))
         loads.stop()
@@ -165,9 +165,9 @@ package final class UntypedCache: Sendable {
     }
 }
 
-/// What an operation of the application needs before it begins.
+/// The checks that run before each of the application's operations.
 extension UntypedCache {
-    /// Waits until the peer has started. The wait spends the call's timeout.
+    /// Waits until the peer has started. The wait counts against the call's timeout.
     ///
     /// - Returns: The deadline for the rest of the call (``Deadline/limit(to:_:)``), or `.max` if there was no need to wait. A caller that
     ///   has already computed its deadline ignores it.
@@ -198,28 +198,27 @@ extension UntypedCache {
         }
     }
 
-    /// What takes the place of what is held when a newer value cannot be stored.
+    /// Returns the tombstone that replaces the stored entry when the newer `value` cannot be stored.
     package func removal(by value: ByteBuffer) -> Content {
         .tombstone(version: types.isVersioned ? value.withUnsafeReadableBytes { SourceVersion.read($0) } : nil)
     }
 
-    /// Whether a request may be about this cache.
-    /// - Parameter fingerprint: of the sender's types; 0: it has none.
+    /// Returns whether the sender of a request uses the same types for this cache.
+    /// - Parameter fingerprint: The fingerprint of the sender's types, or 0 if its cache is untyped.
     package func takes(types fingerprint: UInt32) -> Bool {
         fingerprint == 0 || typeFingerprint == 0 || fingerprint == typeFingerprint
     }
 }
 
-/// Why a load was refused. Whoever gives up counts it.
+/// The underlying error of a load that was rejected because of overload. It is counted in `loadsRefused` only when a read gives up.
 struct TooManyLoads: Error, CustomStringConvertible {
     var description: String { "too many loaders run (`limits.loadsMax`), or too many callers wait for the same one" }
 }
 
-/// Every operation of the application that throws does so through here.
+/// Error accounting. Every failure of an application's operation passes through here.
 extension UntypedCache {
-    /// Counts a failed operation by the code of its error. A loader's own error counts as `.loadFailed`, as it does for callers on other peers;
-    /// a caller that was cancelled has not failed.
-    /// - Returns: what to throw.
+    /// Counts a failed operation by its error code, and returns the error for rethrowing. An error from the loader counts as `.loadFailed`,
+    /// as it does for callers on other peers. Cancellation of the caller is not counted.
     package func failed(_ error: any Error) -> any Error {
         if error.coded?.underlying is TooManyLoads { counters.add(.loadsRefused) }
         if !(error is CancellationError && Task.isCancelled) { errors.add(error.coded?.kind ?? .loadFailed) }

@@ -1,4 +1,4 @@
-/// Requests to other peers about this cache.
+/// Helpers for sending this cache's requests to other peers.
 extension UntypedCache {
     package func message(_ request: Request, key: [UInt8] = [], content: Content? = nil, body: [UInt8] = []) -> Message {
         Message(request, cache: nameBytes, fingerprint: typeFingerprint, key: key, content: content, body: body)
@@ -6,16 +6,16 @@ extension UntypedCache {
 
     package enum Fetched {
         case held(Found)
-        /// The highest stamp that it dropped, or removed the key with.
+        /// The peer has no value. The stamp is the highest with which it evicted or removed the key.
         case absent(Stamp)
-        /// The holder will never send the value, for example because its cache of that name has other types.
+        /// The peer will never send the value, for example because its cache of that name has different types.
         case refused
         case unknown
     }
 
-    /// Asks another peer for what it has stored.
+    /// Fetches another peer's stored value for a key.
     /// - Parameters:
-    ///   - orExpired: Whether a value counts that has expired and is kept for `staleFor`.
+    ///   - orExpired: Whether to accept an expired value that is being kept for `staleFor`.
     ///   - onlyIfSmall: Whether a value that would be sent in chunks counts as absent.
     package func fetch(_ key: HashedKey, from holder: PeerID, patience: Patience, orExpired: Bool = false, onlyIfSmall: Bool = false) async
         -> Fetched

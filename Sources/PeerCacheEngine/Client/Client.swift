@@ -2,16 +2,16 @@
 // and ``KeyClient`` routes it to the key's owner. The owner's side is in `OwnerReads.swift` and `OwnerWrites.swift`.
 
 extension UntypedCache {
-    /// Finds the value of a key: in the own store, at its owner or voters, at other holders, or by the loader. Nil: the key has no value.
+    /// Reads a key from the local store, its owner or voters, another replica, or the loader. Returns `nil` if the key has no value.
     ///
-    /// - Parameter reason: why what was found before will not do.
-    /// - Throws: the loader's own error when it ran here; otherwise ``EngineError`` or `CancellationError`.
+    /// - Parameter reason: The miss reason to record if the caller has rejected an earlier result.
+    /// - Throws: The loader's error if it ran in this process, and otherwise ``EngineError`` or `CancellationError`.
     package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> Found? {
         let found: Found?
         var reason = reason
         switch try await outcome(key, offers: false) {
         case .found(let held): found = held
-        // The owner has no loader.
+        // The owner has no loader, so it has granted the lease to this peer.
         case .lease(let lease):
             reason = reason ?? lease.miss
             found = try await load(key, under: lease)
@@ -20,7 +20,7 @@ extension UntypedCache {
         return found
     }
 
-    /// The same for a caller that would load the key itself.
+    /// Reads a key for a caller that can load it itself, and that may therefore be granted the lease.
     package func readOrLease(_ key: HashedKey) async throws -> ReadOutcome {
         let outcome = try await outcome(key, offers: true)
         switch outcome {
@@ -30,7 +30,7 @@ extension UntypedCache {
         return outcome
     }
 
-    /// The same without loading. No near copy is made: owners do not note who asks so, and would not tell of changes.
+    /// Reads a key without loading it. The result is not near-cached, because owners do not register such readers for invalidations.
     package func readHeld(_ key: HashedKey) async throws -> Found? {
         let found = try await readHeldUncounted(key)
         count(key, found?.source ?? .absent)
@@ -61,14 +61,14 @@ extension UntypedCache {
         return try await loadHere(key, offers: offers)
     }
 
-    /// What was found cannot be decoded: it goes, and the key is loaded again.
+    /// Removes a value that cannot be decoded, and loads the key again.
     package func replace(undecodable found: Found, _ key: HashedKey) async throws -> Found? {
-        // Removing writes a tombstone above the entry, on all holders; the load that follows is newer still.
+        // The tombstone supersedes the entry on all replicas, and the following load gets a still higher stamp.
         _ = try await consistency.write(.tombstone(), to: key)
         return try await read(key, after: .undecodable)
     }
 
-    /// Writes a value. One that is too long is refused, and an older one goes: it would be read as if it were current.
+    /// Writes a value. If it is too large, this removes the old value before throwing, so that reads do not return it as current.
     package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> Written {
         let deadline = ClusterClock.monotonicNanoseconds + cluster.callTimeout
         do {
@@ -93,7 +93,7 @@ extension UntypedCache {
 
 }
 
-/// Routes an operation to the key's owner, and retries it at the successor if the owner has gone. ``CallerOperation`` makes the decisions.
+/// Routes an operation to the key's owner, and retries it at the successor if the owner fails. ``CallerOperation`` makes the decisions.
 package struct KeyClient {
     /// The cache's own cluster, or that of another region.
     package let cluster: Cluster
@@ -102,11 +102,11 @@ package struct KeyClient {
 
     package enum Attempt<Result> {
         case done(Result)
-        /// - Parameter error: what the operation throws if this was the last attempt; reads load then.
+        /// - Parameter error: The error to throw if this was the last attempt. Reads fall back on the loader instead.
         case failed(CallerOperation.Event, (any Error)? = nil)
     }
 
-    /// - Parameter attempt: asks a peer, or does what else a read does without its owner.
+    /// - Parameter attempt: Performs one step, which is a request to the owner or, for a read, a fallback to the replicas or the loader.
     package func run<Result>(
         _ kind: CallerOperation.Kind, _ hash: UInt64,
         _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
@@ -139,7 +139,7 @@ package struct KeyClient {
         }
     }
 
-    /// The error of a write of which an earlier attempt may have taken effect.
+    /// Converts an error to `.indeterminate`, for a write whose earlier attempt may have taken effect.
     package static func unsure(_ error: any Error) -> any Error {
         guard let kind = error.coded?.kind, kind != .indeterminate else { return error }
         return EngineError(.indeterminate, "an earlier attempt was sent and not answered", underlying: error)
@@ -153,7 +153,7 @@ package struct KeyClient {
                 : "no peer holds slots: all have weight 0 or are leaving, or this one joins again")
     }
 
-    /// The other peer does not see itself as the owner. If it has other members than this one, both compare their lists.
+    /// Handles a `notOwner` response. If the other peer has a different placement, the two synchronize their member lists.
     package func refused(under placement: UInt64, by other: PeerID, _ routing: Routing) -> CallerOperation.Event {
         let isAgreed = placement == routing.digest
         if !isAgreed { cluster.synchronize(with: other) }
@@ -161,8 +161,8 @@ package struct KeyClient {
     }
 }
 
-/// A fast cache: the owner of a key alone answers reads of it and orders its writes; the other holders follow (`Protocol.md, "Fast caches"`). Here is
-/// what its callers do; ``KeyOwner`` is what the owner does.
+/// The caller's side of a primary-backup cache, in which a key's owner serves its reads and orders its writes
+/// (`Protocol.md, "Fast caches"`). ``KeyOwner`` is the owner's side.
 package struct FastCache: Consistency {
     package let cache: UntypedCache
     package var cluster: Cluster { cache.cluster }
@@ -174,7 +174,7 @@ package struct FastCache: Consistency {
 // MARK: Reads
 
 extension FastCache {
-    /// Asks the owner; if it is silent, the other holders; at last the loader here.
+    /// Reads a key at its owner. If the owner is unresponsive, this falls back on the other replicas and then on the local loader.
     package func read(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
         let kind = CallerOperation.Kind.read(loads: cache.loader != nil || offers, isPatient: !offers && needsAnswer)
         return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
@@ -193,16 +193,16 @@ extension FastCache {
         }
     }
 
-    /// A read throws if nobody answers.
+    /// Whether a read throws instead of returning a miss when no replica responds.
     private var needsAnswer: Bool { cache.throwsIfUnreachable && cache.loader == nil }
 
-    /// Nobody has said that the key has no value.
+    /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered() throws {
         if needsAnswer { throw EngineError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers") }
         if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
     }
 
-    /// This peer is the owner.
+    /// Reads a key that this peer owns.
     private func readHere(_ key: HashedKey, offers: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
         switch cache.owner.read(key.hash, cluster.routing, offers: offers, lookUp: { cache.owner.held(key) }) {
         case .found(let found): return .done(.found(found))
@@ -245,7 +245,7 @@ extension FastCache {
         }
     }
 
-    /// As a change that keeps what is held: the owner, whatever its version, answers such a question without loading.
+    /// Reads a key with the first half of an update, because owners of all versions serve that request without loading.
     package func readHeld(_ key: HashedKey) async throws -> Found? {
         try await client.run(.read(loads: false, isPatient: needsAnswer), key.hash) {
             step, routing, deadline -> KeyClient.Attempt<Found?> in
@@ -282,7 +282,7 @@ extension FastCache {
         }
     }
 
-    /// The loader of this process, as nobody else answers or loads. If it fails, the expired value of any holder.
+    /// Runs the local loader because no other peer can provide the value. If it fails, this returns an expired value from any replica.
     private func loadHere(_ key: HashedKey, offers: Bool) async throws -> ReadOutcome {
         do { return try await cache.loadHere(key, offers: offers) } catch {
             guard let found = await expired(key) else { throw error }
@@ -298,10 +298,10 @@ extension FastCache {
         return found
     }
 
-    /// The owner does not answer: what do the other holders have? They answer what they hold and never load.
+    /// Reads a key from its replicas when the owner is unresponsive. Replicas return only stored values and never load.
     /// - Parameters:
-    ///   - silent: the owner; nil: it is asked, too.
-    ///   - orExpired: a value that is over its time to live will do.
+    ///   - silent: The unresponsive owner to skip, or `nil` to try the owner too.
+    ///   - orExpired: Whether to accept an expired value.
     private func readElsewhere(
         _ key: HashedKey, _ routing: Routing, silent: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
     ) async throws -> Found? {
@@ -313,15 +313,15 @@ extension FastCache {
         for holder in routing.holders(key.hash, copies: cache.options.copies) where holder != silent {
             var found: Found?
             if holder == routing.me {
-                // From a peer that is cut off nobody hears of removals.
+                // The local replica is unusable if it has been disconnected from the owner for long, because it may have missed removals.
                 let isCurrent = owner.map { $0 == cluster.me || cluster.isReached($0) } ?? true
                 if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
             } else if case .value(let value, _, _) = await cluster.call(holder, message, patience: Patience(deadline), leavesSilent: true) {
                 found = value
             }
             if var found {
-                found.source = .fallback  // also from the own store
-                found.isCacheable = false  // a copy may lag behind its silent owner
+                found.source = .fallback  // This also applies to a value from the local store.
+                found.isCacheable = false  // A replica may lag behind its unresponsive owner.
                 return found
             }
             try Task.checkCancellation()
@@ -336,7 +336,7 @@ extension FastCache {
 extension FastCache {
     package func write(_ content: Content, to key: HashedKey) async throws -> Written { try await write(content, to: key, olderThan: nil) }
 
-    /// - Parameter written: a write that a crashed owner has confirmed: only what is older than that goes. Nil: an ordinary write.
+    /// - Parameter written: The stamp of a journaled write to replay, which removes only older entries, or `nil` for an ordinary write.
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> Written {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<Written> in
             guard case .ask(let owner) = step else { return .failed(.refused(isAgreed: true), unsettled) }
@@ -372,7 +372,7 @@ extension FastCache {
         }
     }
 
-    /// Another peer has carried out a write.
+    /// Invalidates the near-cache entry after a remote owner has acknowledged a write, and journals the write if necessary.
     package func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
         cache.dropNear(key, below: stamp)
         if CallerJournal.isNeeded(ackedBy: cache.options.ackedBy, copies: cache.options.copies) {
@@ -381,7 +381,7 @@ extension FastCache {
     }
 }
 
-// MARK: What went wrong
+// MARK: Errors
 
 extension FastCache {
     /// Returns why the owner has not answered, or throws if the response ends the operation.
@@ -394,7 +394,7 @@ extension FastCache {
         }
     }
 
-    /// - Parameter mayHaveWritten: what was sent changes the key.
+    /// - Parameter mayHaveWritten: Whether the unanswered request was one that modifies the key.
     package func unanswered<Result>(
         _ response: Response, by owner: PeerID, mayHaveWritten: Bool
     ) throws -> KeyClient.Attempt<Result> {
@@ -419,9 +419,9 @@ extension FastCache {
                 + "peers differ by that")
     }
 
-    /// This peer was asked as the owner, but does not serve the key's slot.
+    /// Returns the failed attempt for a key that this peer owns but cannot serve right now.
     ///
-    /// A takeover or a short lapse of the lease is worth waiting for. A peer that is still searching has already waited in `prepare`.
+    /// A takeover or a short lapse of the lease is worth waiting for. A peer that has not joined yet has already waited in `prepare`.
     func notServing<Result>(canLoad: Bool = false) -> KeyClient.Attempt<Result> {
         let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
         guard cache.replicator.lease.hasLapsed else {

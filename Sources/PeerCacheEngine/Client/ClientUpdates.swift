@@ -1,11 +1,11 @@
 // The caller's side of `update`, which reads a key at its owner and then writes it if it has not changed.
 
 extension UntypedCache {
-    /// Changes what is held of a key, without loading. `decide` runs again if another write came first; what it throws is passed on.
+    /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write, and its errors are rethrown.
     package func change<Result>(_ key: [UInt8], _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
         let began = ClusterClock.monotonicNanoseconds
         defer { metrics.operations.record(.set, since: began) }
-        // By the application's own code: it is passed on as it is, and no failure of the cache.
+        // An error from the application's closure is rethrown unchanged, and does not count as a cache failure.
         var thrown: (any Error)?
         do {
             var deadline = try await prepare(key)
@@ -51,9 +51,9 @@ extension UntypedCache {
 }
 
 extension FastCache {
-    /// Changes a key: looks at it at its owner, decides, and writes if the key still has the guard that was seen.
+    /// Reads the key at its owner, calls `decide`, and writes the result if the key's latest known stamp is unchanged.
     package func change<Result>(_ key: HashedKey, _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
-        // It stands for a strict one in a test, which must not find more than users have.
+        // In tests, a primary-backup cache can simulate a strict one. It must then reject updates too, as in production.
         if cache.options.scheme != nil { throw cache.cannotChange }
         var wantsTurn = false
         return try await client.run(.change, key.hash) { step, routing, deadline -> KeyClient.Attempt<Result> in
@@ -74,7 +74,7 @@ extension FastCache {
         // If the wait has timed out, `decide` could see a transaction that is only partly written.
         if cache.updateQueue.blocksWrite(of: key.bytes, turn: turn) { return notServing() }
         guard let look = await cache.owner.look(at: key, turn: turn) else { return notServing() }
-        // Once more for what is not written.
+        // Release the key's update lock if we return without writing.
         defer { cache.updateQueue.end(key.bytes, look.turn) }
         let (change, result) = try decide(look.found)
         guard case .write(let content, let kept) = change else { return .done(result) }
@@ -117,7 +117,7 @@ extension FastCache {
         return .done(result)
     }
 
-    /// Nothing is to be written: others need not wait.
+    /// Releases the update lock at the owner without writing, so that other callers need not wait for it to expire.
     func giveBack(_ look: Look, of key: HashedKey, to owner: PeerID) {
         if look.turn != 0 { cluster.post(cache.message(.endTurn(look.turn), key: key.bytes), to: owner) }
     }

@@ -1,12 +1,12 @@
-/// Different keys, as bytes. Finds equal ones by the hash that is needed anyway: a `Set` of the keys would hash each once more, and slower.
+/// The distinct, encoded keys of a batch read. It finds duplicates by their routing hash, because a `Set` would hash each key again.
 @usableFromInline
 package struct KeyList: Sendable {
-    /// As a request has them: see ``WireKeys``. Those that are too long for one are not to be sent.
+    /// The keys in the format of ``WireKeys``. Keys that exceed the size limit are included, but must not be sent.
     package private(set) var bytes: [UInt8] = []
     private(set) var hashes: [UInt64] = []
-    /// Where each key ends.
+    /// The offset in `bytes` at which each key ends.
     private var ends: [Int] = []
-    /// Index + 1 of each key, at a place that its hash names or behind it; 0: free. A power of two, no more than half of it taken.
+    /// A linear-probing hash table of each key's index + 1, where 0 is empty. Its size is a power of two, and it is at most half full.
     private var places: [Int]
     private let secret: HashSecret
 
@@ -27,11 +27,11 @@ package struct KeyList: Sendable {
 
     package func key(_ index: Int) -> HashedKey { HashedKey(bytes: Array(bytes[self[index]]), hash: hashes[index]) }
 
-    /// With its length.
+    /// Returns the key's range in `bytes`, including its length prefix.
     func wireRange(_ index: Int) -> Range<Int> { (index == 0 ? 0 : ends[index - 1])..<ends[index] }
 
-    /// Appends a key if there is no equal one.
-    /// - Returns: its place, or that of the equal one.
+    /// Appends a key unless the list already contains it.
+    /// - Returns: The index of the new or existing key.
     @usableFromInline
     @discardableResult
     package mutating func insert(_ key: UnsafeRawBufferPointer) -> Int {
@@ -48,7 +48,7 @@ package struct KeyList: Sendable {
         return count - 1
     }
 
-    /// The place of the key that is said to be the one, or a free one.
+    /// Returns the table position of the key for which `isKey` is true, or the empty position at which probing stopped.
     private func place(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
         var place = Int(truncatingIfNeeded: hash) & (places.count - 1)
         while places[place] != 0, !isKey(places[place] - 1) { place = (place + 1) & (places.count - 1) }
@@ -56,23 +56,23 @@ package struct KeyList: Sendable {
     }
 }
 
-/// What is known of one key of many.
+/// The result for one key of a batch read.
 @usableFromInline
 package enum ManyAnswer: Sendable {
-    /// A value of which no near copy is kept.
+    /// A value that will not be put in the near cache.
     case bytes(ByteBuffer)
     case other(ManyFound)
     case absent
-    /// To be asked for alone.
+    /// The batch did not resolve the key, so it must be read individually.
     case open
 }
 
-/// A value of which a near copy may be kept.
+/// A value from a batch read, with the metadata needed to put it in the near cache.
 @usableFromInline
 package final class ManyFound: Sendable {
     package let found: Found
     package let key: HashedKey
-    /// Of the near store, from before the search.
+    /// The key's near-cache token from before the read.
     package let token: NearStore.Token?
 
     init(_ found: Found, _ key: HashedKey, _ token: NearStore.Token?) { (self.found, self.key, self.token) = (found, key, token) }

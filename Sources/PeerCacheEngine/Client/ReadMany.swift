@@ -1,5 +1,5 @@
 extension UntypedCache {
-    /// What is known of many keys; those that are left open are to be read alone.
+    /// Reads many keys at once. Keys whose result is `open` must be read individually.
     package func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
         let fenced = indicesNeedingFence(in: keys)
         var answers =
@@ -8,11 +8,11 @@ extension UntypedCache {
         return answers
     }
 
-    /// Looks for many keys that may have to be loaded, as ``LoadPace`` says.
+    /// Runs an operation for each of `count` keys, with the concurrency that ``LoadPace`` allows.
     /// - Parameters:
-    ///   - deadline: in monotonic nanoseconds. No search begins that might end later, as long as the slowest one so far.
-    ///   - find: gets the place of a key.
-    /// - Returns: what was found, by place, in any order.
+    ///   - deadline: A monotonic time in nanoseconds. No operation starts if less than twice the slowest duration so far remains.
+    ///   - find: The operation, which receives the index of a key.
+    /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(
         count: Int, until deadline: Int64 = .max, _ find: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
@@ -49,21 +49,21 @@ extension UntypedCache {
     package func readDeadline(keyCount: Int) -> Int64 { loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .max }
 }
 
-/// Many keys at once: own ones from the own store, others in requests to their owners.
+/// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners.
 extension FastCache {
-    /// Bytes of keys in one request, which has to fit a frame.
+    /// The maximum total size of the keys in one request, which must fit in a frame.
     private static let batchBytesMax = 128 * 1024
 
-    /// What one owner is to be asked for: in one request after another, as it loads up to ``LoadPace/widthMax`` keys at a time for each.
+    /// The keys to request from one owner. Requests are sequential, because each loads up to ``LoadPace/widthMax`` keys at a time.
     private struct Questions: Sendable {
         let owner: PeerID
-        /// Of the keys, as the caller counts them.
+        /// The indices of the keys in the caller's list.
         var indices: [Int] = []
         private var asked = 0
 
         init(owner: PeerID) { self.owner = owner }
 
-        /// The next request.
+        /// Returns the next batch, or `nil` if all keys have been requested.
         mutating func next(_ keys: KeyList) -> Batch? {
             guard asked < indices.count else { return nil }
             var batch = Batch(), end = asked
@@ -80,21 +80,21 @@ extension FastCache {
         }
     }
 
-    /// One request.
+    /// The keys of one request.
     private struct Batch: Sendable {
         var indices: ArraySlice<Int> = []
-        /// As the request has them.
+        /// The keys in their wire encoding.
         var keys: [UInt8] = []
     }
 
-    /// A key that this peer owns and does not hold.
+    /// A key that this peer owns but could not read from its store.
     private struct Missing: Sendable {
         let index: Int
         let key: HashedKey
     }
 
     private enum Part: Sendable {
-        /// - Parameter asked: which of the ``Questions``.
+        /// - Parameter asked: The index of the ``Questions`` that the batch belongs to.
         case answer(Response, Batch, asked: Int)
         case own([(Int, Found?)])
     }
@@ -139,21 +139,21 @@ extension FastCache {
         return answers
     }
 
-    /// Takes what the own store holds of the keys that this peer owns.
+    /// Groups the keys by owner, and reads those that this peer owns from the local store.
     /// - Parameters:
-    ///   - tokens: of the near store, from before the search; nil: no near copies are kept.
-    ///   - questions: gets what other owners are to be asked for.
-    /// - Returns: own keys that are not held.
+    ///   - tokens: The keys' near-cache tokens from before the read, or `nil` if the near cache is off.
+    ///   - questions: Receives the keys to request from each remote owner.
+    /// - Returns: The locally owned keys that missed.
     private func findOwn(
         _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ questions: inout [Questions], _ answers: inout [ManyAnswer]
     ) -> [Missing] {
         var own: [Int] = []
-        // Place of each owner's questions, by its index among the placement's members: looked up, never iterated.
+        // Maps an owner's index in the placement to its index in `questions`. Used only for lookups.
         var places: [Int: Int] = [:]
         var (lastOwner, lastPlace) = (-1, 0)
         let routing = cluster.routing, placement = routing.placement, me = routing.myIndex
         for index in 0..<keys.count {
-            guard keys[index].count <= WireLimits.keyBytesMax else { continue }  // it throws when it is asked for alone
+            guard keys[index].count <= WireLimits.keyBytesMax else { continue }  // The individual read will throw for this key.
             guard let owner = placement.ownerIndex(hash: keys.hashes[index]), owner != me else {
                 own.append(index)
                 continue
@@ -168,7 +168,7 @@ extension FastCache {
         return own.isEmpty ? [] : readOwn(own, keys, tokens, routing, &answers)
     }
 
-    /// - Returns: keys that are not held.
+    /// Reads locally owned keys from the store, and returns those that missed.
     private func readOwn(
         _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ answers: inout [ManyAnswer]
     ) -> [Missing] {
@@ -188,7 +188,7 @@ extension FastCache {
     }
 
     /// Sends one request. If the response has no values, its keys are read one by one.
-    /// - Throws: when the loader did, there, or when there is too much to do.
+    /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
     private func ask(_ batch: Batch, of owner: PeerID) async throws -> Response {
         var patience = cache.loadPatience
         if cache.loader == nil { patience.silenceDeadline = cluster.makeDeadline().nanoseconds }
@@ -227,7 +227,7 @@ extension FastCache {
                     answers[index] = .bytes(value)
                     continue
                 }
-                // In memory of its own: a near copy must not keep the other values.
+                // Copy the value, so that its near-cache entry does not retain the whole response buffer.
                 let copy = ByteBuffer(bytes: value.readableBytesView)
                 let found = Found(
                     bytes: copy, stamp: life.stamp, ttlMilliseconds: life.ttlMilliseconds, source: .peer, tags: life.tags)
@@ -236,7 +236,7 @@ extension FastCache {
         }
         cache.counters.add(.peerHits, UInt64(hits))
         cache.counters.add(.missedUntold, UInt64(misses))
-        // The owner had no time to load the rest, or the answer no room for it. Few keys are asked for alone.
+        // The owner ran out of time or space for the remaining keys. Request them in another batch, or individually if they are few.
         let left = batch.indices.count - hits - misses
         guard left > LoadPace.widthMax, hits + misses > 0, !isUnloaded else { return }
         questions.indices += batch.indices.filter { if case .open = answers[$0] { true } else { false } }

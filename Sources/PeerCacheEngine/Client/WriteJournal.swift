@@ -1,11 +1,11 @@
-/// Remembers this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner crashes or is cut
-/// off first, ``PendingRemovals`` tells its successor to drop the older entry, so the write may be lost but no older value comes back.
+/// Records this peer's writes until their owners have replicated them (`Protocol.md, "The caller's journal"`). If an owner crashes or is
+/// partitioned first, ``PendingRemovals`` has its successor drop the older entry. The write may then be lost, but no older value returns.
 package final class WriteJournal: Sendable {
     private struct State {
         var journal: CallerJournal
-        /// Owners that are being asked: one that is silent holds up no other.
-        var asked: Set<PeerID> = []  // asked for membership, never iterated
-        /// The next round begins behind it: each has its turn.
+        /// The owners that are being polled. Each is polled independently, so an unresponsive one does not delay the others.
+        var asked: Set<PeerID> = []  // Used only for lookups.
+        /// The owner that was polled last. The next round starts after it, so that no owner is starved.
         var last: PeerID?
 
         mutating func begin(at owner: PeerID) -> Bool {
@@ -26,7 +26,7 @@ package final class WriteJournal: Sendable {
         state = Lock(State(journal: CallerJournal(bytesMax: min(4 << 20, bytesMax))))
     }
 
-    /// Entries that wait for copies.
+    /// The number of writes that are waiting to be replicated.
     package var count: Int { state.withLock { $0.journal.count } }
 
     /// Records a write that an owner has acknowledged.
@@ -35,16 +35,15 @@ package final class WriteJournal: Sendable {
         if !state.withLock({ $0.journal.note(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
     }
 
-    /// For a peer whose clock goes back: what it wrote went nowhere.
+    /// Empties the journal after the clock has moved backwards. The earlier writes never reached other peers.
     package func startOver() {
         state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
     }
 
-    /// Called every 100 ms and when members change: asks owners that are there how far they are, and has the next owners told of what those wrote that
-    /// are gone.
+    /// Polls live owners for replication progress, and replays the writes of departed ones. Called every 100 ms and on member changes.
     ///
-    /// - Parameter wasDeclaredDead: Replays all entries, as a lapsed lease does. If connections are refused, the other members can declare
-    ///   this peer dead before its lease has lapsed.
+    /// - Parameter wasDeclaredDead: Whether to replay all entries, as after a lapsed lease. If connections are refused, the other members
+    ///   can declare this peer dead before its lease has lapsed.
     package func tick(wasDeclaredDead: Bool = false) {
         let view = cluster.routing.view, generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)

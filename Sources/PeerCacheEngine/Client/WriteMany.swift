@@ -1,8 +1,8 @@
-/// Many writes at once: one request to each owner, and those alone that it leaves.
+/// Batch writes. Pairs are sent to each owner in batches, and any that a batch does not write are then written individually.
 extension UntypedCache {
     package struct Pair: Sendable {
         package let key: HashedKey
-        /// Nil: the key is removed.
+        /// The encoded value, or `nil` to remove the key.
         package let value: ByteBuffer?
 
         package init(key: HashedKey, value: ByteBuffer?) { (self.key, self.value) = (key, value) }
@@ -11,10 +11,10 @@ extension UntypedCache {
     }
 
     /// - Parameters:
-    ///   - pairs: values only, or removals only.
-    ///   - jitter: shortens the time to live of each.
+    ///   - pairs: The pairs to write, which must be either all values or all removals.
+    ///   - jitter: The jitter by which each value's TTL is shortened.
     ///   - start: The monotonic time at which the call began.
-    /// - Throws: the first error; others may have been written.
+    /// - Throws: The first error. Other pairs may have been written.
     package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
         let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
         do {
@@ -22,8 +22,8 @@ extension UntypedCache {
         } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
     }
 
-    /// The same, and a pair that cannot be written leaves the others.
-    /// - Returns: the errors, in the order of the pairs.
+    /// Like `writeMany`, but a failure affects only its own pair.
+    /// - Returns: The error for each pair, or `nil` where the write succeeded.
     package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
         let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, .none, until: deadline)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
@@ -41,10 +41,10 @@ extension UntypedCache {
         }
     }
 
-    /// A pair that is to be written alone.
+    /// A pair that must be written individually.
     private struct Left: Sendable {
         let index: Int
-        /// It was in a request that has not been answered.
+        /// Whether the pair was in a request that got no response, and so may already have been written.
         var mayBeWritten = false
 
         init(_ index: Int) { self.index = index }
@@ -88,15 +88,15 @@ extension UntypedCache {
         }
     }
 
-    /// Bytes of values and keys whose copies may be under way at a time: connections drop copies that wait for too long a queue.
+    /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
     private static let copiedBytes = 512 * 1024
 
-    /// Writes of keys that this peer owns. The copies are only sent; then each holder is asked once, and its answer comes when it has them.
+    /// Writes keys that this peer owns. The writes are replicated without individual acknowledgements, and then confirmed per replica.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
         var holders: [PeerID] = [], byteCount = 0, left: [Left] = []
         for (place, index) in indices.enumerated() {
             if byteCount > Self.copiedBytes {
-                // Single writes wait for their copies, too.
+                // If a replica is slow, fall back on individual writes, which also wait for their replicas.
                 guard await haveCopies(holders), !Task.isCancelled else { return left + indices[place...].map(Left.init) }
                 (holders, byteCount) = ([], 0)
             }
@@ -109,7 +109,7 @@ extension UntypedCache {
                 left.append(Left(index))
                 continue
             }
-            // A copy may have been dropped, and this peer may be cut off before the replica has been repaired.
+            // Journal the write, because a replica may have missed it, and this peer may be partitioned before that is repaired.
             if !stored.others.isEmpty { writes.journal.note(key, of: self, stored.stamp, at: cluster.me) }
             for holder in stored.others where !holders.contains(holder) { holders.append(holder) }
             pendingRemovals.forget(key, of: self, upTo: mark)
@@ -119,7 +119,7 @@ extension UntypedCache {
         return left
     }
 
-    /// Waits until holders have the copies that were sent to them. False: one does not answer soon. It gets them later, as in a write of one key.
+    /// Waits until the replicas have received all earlier writes. Returns `false` if one is slow, which then gets them later.
     private func haveCopies(_ holders: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
             for holder in holders {
@@ -129,7 +129,7 @@ extension UntypedCache {
         }
     }
 
-    /// Writes of keys that another peer owns, in one request after another: sent all at once they would fill the connection's queue.
+    /// Writes keys that another peer owns. The requests are sequential, because sending all at once would fill the connection's queue.
     private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ patience: Patience) async
         -> [Left]
     {
@@ -165,7 +165,7 @@ extension UntypedCache {
                     continue
                 }
                 let key = pairs[index].key
-                // The stamp is at or below that of the write, and above all that was there before.
+                // The batch's first stamp is at or below this write's stamp, and above the key's previous entry.
                 FastCache(cache: self).acknowledged(key, firstStamp, by: owner)
                 dropNear(key, below: nil)
                 pendingRemovals.forget(key, of: self, upTo: mark)

@@ -1,7 +1,7 @@
-/// The pairs of caches of which one replaces the other (`CacheOptions.replaces`). An invalidation of either cache also applies to the other.
+/// Links each cache to the cache that it replaces (`CacheOptions.replaces`), so that an invalidation of either applies to both.
 ///
-/// A peer learns a link from its own registration or from another peer's `introduce` request. That is how an instance that was built before
-/// the new cache existed comes to invalidate it.
+/// A peer learns a link from its own registration or from another peer's `introduce` request. This lets an instance that was built before
+/// the new cache existed invalidate it too.
 package final class CacheLinks: Sendable {
     private struct Link {
         let replacedName: String

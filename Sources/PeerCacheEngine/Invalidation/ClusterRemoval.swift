@@ -61,7 +61,7 @@ struct ClusterRemoval: Sendable {
         }
     }
 
-    /// Returns whether all members answered. It takes at most half of the time, so that the responsive members still get the removal.
+    /// Reads all members' clocks, and returns whether all responded. It uses at most half of the time, leaving the rest for the removal.
     private func readClocks() async -> Bool {
         let now = ClusterClock.monotonicNanoseconds, attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
         let answered = await Self.ask(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
@@ -86,7 +86,7 @@ struct ClusterRemoval: Sendable {
 }
 
 extension UntypedCache {
-    /// Empties the cache on all members, and then tells the other regions.
+    /// Clears the cache on all members, and then notifies the other regions.
     /// - Parameter deadline: In monotonic nanoseconds. The default is one request timeout from now.
     package func removeAll(until deadline: Int64? = nil) async throws {
         let removal = ClusterRemoval(cluster: cluster, cache: self, deadline: deadline ?? cluster.removalDeadline) { attempt in
@@ -100,7 +100,7 @@ extension UntypedCache {
         for observer in observers { observer.removed(tags: nil, from: self, upTo: stamp, isRelayed: false) }
     }
 
-    /// Entries and near copies at or below the stamp are misses from now on; loads with a lease below it are not stored.
+    /// Invalidates this peer's stored and near-cache entries at or below the stamp. Results of loads with an older lease are not stored.
     func clearHere(upTo stamp: Stamp) {
         store.raiseCacheFloor(index, to: stamp)
         near.raiseCacheFloor(index.value, to: stamp)

@@ -1,13 +1,13 @@
-/// Removals that no owner has confirmed yet, and that are repeated until one has: those of `Cache.invalidate(_:)`, and what ``WriteJournal`` has
-/// to tell. Until then, reads of this process do without what others hold of an invalidated key.
+/// Retries removals until an owner acknowledges them. They come from `Cache.invalidate(_:)` and from replays of the ``WriteJournal``. While
+/// a key's invalidation is pending, local reads ignore other peers' values for that key.
 package final class PendingRemovals: Sendable {
     enum Item: Hashable, Sendable {
         case key(HeldKey)
-        /// What is older than a write that a crashed owner had confirmed.
+        /// A journal replay, which removes the key's entry if it is older than a write that a crashed owner had acknowledged.
         case older(HeldKey, than: Stamp)
         /// The tags of the cache that are in `State.tags`.
         case tags(CacheIndex)
-        /// The whole cache, as too many of its keys would have to be remembered.
+        /// The whole cache, because too many of its keys were pending.
         case cache(CacheIndex)
 
         var cache: CacheIndex {
@@ -17,7 +17,7 @@ package final class PendingRemovals: Sendable {
             }
         }
 
-        /// In bytes, as charged.
+        /// The number of bytes that the item counts against the memory limit.
         fileprivate var cost: Int {
             switch self {
             case .key(let key), .older(let key, _): key.bytes.count + 192
@@ -27,18 +27,18 @@ package final class PendingRemovals: Sendable {
     }
 
     private struct State {
-        /// With the number under which each was remembered last: whoever began before that has not removed it.
+        /// The pending items, each with the sequence number of its latest request. An attempt that began earlier does not complete it.
         var items: [Item: UInt64] = [:]
-        /// Those that are not being repeated, the next one last, and those that were tried since. Also some that are over.
+        /// The retry queue. `next` is consumed from its end, and then refilled from `later`. Both may contain completed items.
         var next: [Item] = [], later: [Item] = []
-        /// The pending tags of each cache, with the number under which each was last remembered.
+        /// The pending tags of each cache, each with the sequence number of its latest request.
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
         var running = 0
         var bytes = 0
     }
     private let state = Lock(State())
     private let count = Atomic(0), last = Atomic<UInt64>(0)
-    /// If the remembered keys take more than this, their caches are emptied instead.
+    /// The memory limit for pending items. Above it, their caches are cleared instead.
     private let bytesMax: Int
 
     private static let runningMax = 64
@@ -54,13 +54,13 @@ package final class PendingRemovals: Sendable {
         self.bytesMax = bytesMax
     }
 
-    /// Nothing waits. One load.
+    /// Whether no removal is pending. This costs one atomic load.
     package var isIdle: Bool { count.load(ordering: .relaxed) == 0 }
 
     /// The number of pending keys, tags and caches.
     package var waiting: Int { state.withLock { $0.tags.values.reduce($0.items.count) { $0 + $1.count - 1 } } }
 
-    /// Whether what others hold of a key may be outdated.
+    /// Returns whether the key's invalidation is pending, so that other peers' values for it may be stale.
     package func covers(_ key: HashedKey, of cache: UntypedCache) -> Bool {
         if isIdle { return false }
         return state.withLock { $0.items[.key(HeldKey(key, of: cache))] != nil || $0.items[.cache(cache.index)] != nil }
@@ -91,14 +91,14 @@ package final class PendingRemovals: Sendable {
             for item in older { drop(item, &state) }
             cluster.counters.add(.journalOverflows, UInt64(older.count))
             guard state.bytes > bytesMax else { return }
-            let caches = Set(state.items.keys.map(\.cache))  // each by itself
+            let caches = Set(state.items.keys.map(\.cache))  // The order does not matter.
             (state.items, state.tags, state.next, state.later, state.bytes) = ([:], [:], [], [], 0)
             for cache in caches { enter(.cache(cache), number, &state) }
         }
     }
 
     private func enter(_ item: Item, _ number: UInt64, _ state: inout State) {
-        // One that is being repeated goes into the queue again when that has ended.
+        // An existing item is already queued, or is requeued when its running attempt ends.
         guard state.items.updateValue(number, forKey: item) == nil else { return }
         state.later.append(item)
         state.bytes += item.cost
@@ -108,13 +108,13 @@ package final class PendingRemovals: Sendable {
         if state.items.removeValue(forKey: item) != nil { state.bytes -= item.cost }
     }
 
-    /// To be taken before a write that makes up for what has been remembered: see ``forget(_:of:upTo:)``.
+    /// The latest sequence number. Read it before a write, and pass it to ``forget(_:of:upTo:)`` afterwards.
     var mark: UInt64 { last.load(ordering: .relaxed) }
 
-    /// A key has been written.
-    /// - Parameter mark: from before the write. What was remembered later is not forgotten.
+    /// Drops a key's pending invalidation, because a later write has replaced the value.
+    /// - Parameter mark: The sequence number from before the write. An invalidation that was queued after it stays pending.
     package func forget(_ key: HashedKey, of cache: UntypedCache, upTo mark: UInt64) {
-        // A write that lost against a higher version has removed nothing.
+        // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
         change { state in
             let item = Item.key(HeldKey(key, of: cache))
@@ -122,7 +122,7 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// The clock goes back: what crashed owners had confirmed lies ahead of all that comes.
+    /// Drops the journal replays after the clock has moved backwards, because their stamps would be ahead of all new writes.
     package func startOver() {
         recent.removeAll()
         change { state in
@@ -137,7 +137,7 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    /// Called every 100 ms.
+    /// Starts retrying the pending removals. Called every 100 ms.
     package func tick() {
         // An item that fails at once is queued again at once, so the loop needs its own bound.
         for _ in 0..<Self.runningMax {
@@ -147,7 +147,7 @@ package final class PendingRemovals: Sendable {
                 while let (removed, number) = item {
                     let isConfirmed = await self.remove(removed)
                     self.ended(removed, number, isConfirmed: isConfirmed)
-                    // Without a pause as long as owners answer.
+                    // Continue with the next item immediately, as long as owners acknowledge the removals.
                     item = isConfirmed ? self.next() : nil
                 }
             }
@@ -193,7 +193,7 @@ package final class PendingRemovals: Sendable {
 
     private func remove(_ item: Item) async -> Bool {
         guard let cache = caches.byIndex[item.cache] else { return true }
-        // A peer that has not found the others yet takes itself for the owner of all.
+        // A peer that has not joined yet considers itself the owner of every key, and would acknowledge its own removal.
         guard cluster.life.speaksAsOwner else { return false }
         do {
             switch item {
@@ -204,7 +204,7 @@ package final class PendingRemovals: Sendable {
                 do {
                     _ = try await FastCache(cache: cache).write(.tombstone(), to: cache.key(key.bytes), olderThan: stamp)
                 } catch let error as any CodedError where error.kind == .incompatibleCache {
-                    return true  // a deploy has changed the cache: the next owner has nothing of it that can be read
+                    return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
                 }
                 guard CallerJournal.isReplayFinal(isObserver: cluster.isObserver, holdsLease: lease.isHeld) else { return false }
                 cluster.counters.add(.journalReplays)
@@ -215,7 +215,7 @@ package final class PendingRemovals: Sendable {
         } catch { return false }
     }
 
-    /// Waits until all are confirmed. False: they are not.
+    /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.
     package func drain(within patience: Duration) async -> Bool {
         let deadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
         while !isIdle, ClusterClock.monotonicNanoseconds < deadline {

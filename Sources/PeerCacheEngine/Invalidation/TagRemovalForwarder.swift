@@ -1,8 +1,8 @@
-/// Brings tag removals to the peers that the caller of a removal does not contact: those that are joining, leaving or believed dead.
+/// Forwards tag removals to the peers that the caller does not contact because they are joining, leaving or believed dead.
 ///
 /// A new connection starts with the recent records of the ``TagRemovalLog``. After that, every removal that is not addressed to the peer is
-/// forwarded to it. Messages on a connection keep their order, so a peer knows all removals of another peer before it takes over a slot from
-/// it. The handoff of slots therefore does not have to deal with tags.
+/// forwarded to it. Messages on a connection keep their order, so a peer knows all removals of another peer before it takes over a slot
+/// from it. The handoff of slots therefore does not have to deal with tags.
 final class TagRemovalForwarder: Sendable {
     /// A legacy peer needs one request for each record, so it only gets this many of the latest ones for each cache.
     private static let legacyCatchUpMax = 1024
@@ -52,8 +52,8 @@ final class TagRemovalForwarder: Sendable {
     /// Sends records that this peer has just applied to the connected peers whose origin tags are not among `recipients`.
     func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
         let recipients = Set(recipients), log = store.tagLog, latest = records.lazy.map(\.clock).max() ?? 0
-        // Only removals that leave a member out count against it. Otherwise a returning peer whose log overflows while it catches up would
-        // make the rest of the cluster drop its values.
+        // Count a removal as missed only if it was not addressed to the absent member. Otherwise, a returning peer whose log overflows
+        // while it catches up would make the rest of the cluster drop its values.
         state.withLock { state in
             for (id, var absence) in state.absences where !recipients.contains(id.originTag) {
                 absence.missedThrough[cache.index] = max(absence.missedThrough[cache.index] ?? 0, latest)
@@ -101,7 +101,7 @@ final class TagRemovalForwarder: Sendable {
     private func catchUp(_ connection: PeerConnection) {
         let absence = state.withLock { $0.absences[connection.peer] }, isLegacy = connection.record.hasLegacyTags
         if isLegacy, absence == nil { return }
-        // Removals from before the peer's start protect it from stale values of a third peer, for as long as tombstones do.
+        // Include removals from up to one tombstone lifetime before the peer started, to protect it from a third peer's stale values.
         let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
         for cache in caches.all {

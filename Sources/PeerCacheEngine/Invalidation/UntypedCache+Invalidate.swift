@@ -26,7 +26,7 @@ extension UntypedCache {
     package func invalidate(tags: [HashedTag], until deadline: Int64) async {
         guard failure == nil, !tags.isEmpty else { return }
         _ = try? await prepare()
-        // A peer that has not joined its cluster yet does not know whom to tell.
+        // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
         if cluster.life.speaksAsOwner, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
         // The stamp is minted after queuing, so it is above every value that a concurrent read has let into the near cache.
         pendingRemovals.remember(tags, in: index)
@@ -39,9 +39,9 @@ extension UntypedCache {
     }
 }
 
-/// The invalidations of this process that had returned when a read began. The read must not return a value that one of them has removed.
+/// A snapshot of the local invalidations that had returned when a read began. The read must not return a value that they removed.
 ///
-/// The fence is taken before the read, because a pending invalidation may be acknowledged while a stale answer is still on its way.
+/// The fence is taken before the read, because a pending invalidation may be acknowledged while a stale response is still in flight.
 package struct InvalidationFence {
     /// Values of the key with a lower stamp are stale.
     fileprivate let keyStamp: Stamp

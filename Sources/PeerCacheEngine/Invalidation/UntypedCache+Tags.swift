@@ -1,6 +1,6 @@
-/// Tag removal as the calling peer and its own store see it (`Protocol.md, "Tags"`).
+/// Tag removal at the calling peer and in the local store (`Protocol.md, "Tags"`).
 extension UntypedCache {
-    /// Removes the values that have one of the tags on all members, and then tells the other regions.
+    /// Removes the values that have one of the tags on all members, and then notifies the other regions.
     /// - Parameter deadline: In monotonic nanoseconds.
     package func removeAll(tagged tags: [HashedTag], until deadline: Int64) async throws {
         if tags.isEmpty { return }

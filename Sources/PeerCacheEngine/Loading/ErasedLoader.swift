@@ -1,9 +1,9 @@
-/// The application's loader without its types: key bytes in, value out in both forms.
+/// A type-erased wrapper around the application's loader. It takes an encoded key, and returns the value both encoded and decoded.
 package struct ErasedLoader: Sendable {
     package struct Result: Sendable {
-        /// Nil: there is none. The object is the value, boxed; nil: it was loaded in another process.
+        /// The value, or `nil` if the key has none. `object` is the boxed value, or `nil` if it was loaded in another process.
         package var value: (bytes: ByteBuffer, object: (any AnyObject & Sendable)?)?
-        /// Instead of the cache's, or of its `absentFor`.
+        /// Overrides the cache's `ttl`, or its `absentFor` if there is no value.
         package var ttl: Duration?
         package var isStored = true
         package var tags = ValueTags.empty
@@ -16,15 +16,15 @@ package struct ErasedLoader: Sendable {
         }
     }
 
-    /// It is told the value that it replaces.
+    /// Whether the loader receives the value that it is replacing.
     var comparesOld = false
-    /// It returns ``Loaded``, and may say for itself how long there is no value.
+    /// Whether the loader returns ``Loaded``, and can therefore choose how long an absence is cached.
     var decides = false
-    /// Keys that one call of the application's loader takes.
+    /// The maximum number of keys in one call to the application's loader.
     package var batch = 1
     /// Set if the application's loader takes many keys.
     package var batcher: (any KeyBatcher)?
-    /// Nil: too many loaders run.
+    /// Runs the loader. Returns `nil` if too many loaders are already running.
     package let load: @Sendable (_ key: [UInt8], _ old: Found?) async throws -> Result?
 
     package init(comparesOld: Bool, decides: Bool, load: @escaping @Sendable ([UInt8], Found?) async throws -> Result?) {

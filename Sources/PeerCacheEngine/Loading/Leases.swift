@@ -1,27 +1,28 @@
-/// The right to load a key, which its owner gives to one caller for all who wait there. The caller ends it with ``UntypedCache/end(_:of:_:)``.
+/// The right to load a key, which the owner grants to one caller on behalf of all waiters. The caller returns it with
+/// ``UntypedCache/end(_:of:_:)``.
 package struct LoadLease: Sendable {
     package enum Lender: Sendable {
         /// This peer owns the key.
         case here
         case at(PeerID)
-        /// The owner does not answer: nobody waits for the result, and it is not stored.
+        /// No owner granted the lease, for example because it is unresponsive. The result is neither shared nor stored.
         case nobody
     }
-    /// How it ended.
+    /// The outcome that the caller reports when it returns the lease.
     package enum End: Sendable {
         case loaded(ErasedLoader.Result)
         case failed(any Error)
-        /// The value is too long for the owner.
+        /// The value exceeds the owner's size limit.
         case tooLong
         /// The caller was cancelled, or its connection broke.
         case gone
     }
     var lender: Lender
-    /// The owner's.
+    /// The number by which the owner identifies the lease.
     package var number: UInt64 = 0
-    /// The value that is to be replaced.
+    /// The value that the load will replace.
     package var old: Found?
-    /// Why nothing was held, as its owner says; nil: this peer knows.
+    /// The reason for the miss as reported by a remote owner, or `nil` if it can be determined locally.
     package var miss: WireMiss?
 
     package init(lender: Lender, number: UInt64 = 0, old: Found? = nil, miss: WireMiss? = nil) {
@@ -29,21 +30,21 @@ package struct LoadLease: Sendable {
     }
 }
 
-/// Loads in the caller's process: under a lease of the key's owner, or because that does not answer.
+/// Loads that run in the caller's process, either under a lease from the key's owner or because the owner is unresponsive.
 extension UntypedCache {
-    /// Loads here what a silent owner cannot; shared by the callers of this process and not stored: the owner may have stored something newer.
-    /// - Parameter offers: the caller loads the key itself.
+    /// Loads a key whose owner is unresponsive. Local callers share the result. It is not stored, because the owner may have a newer one.
+    /// - Parameter offers: Whether the caller loads the key itself, in which case it gets a lease.
     package func loadHere(_ key: HashedKey, offers: Bool = false) async throws -> ReadOutcome {
         if offers { return .lease(LoadLease(lender: .nobody)) }
         guard let loader else {
-            // Others may hold the key, and nobody is asked any more.
+            // A stopped peer must not report a miss, because other peers may have the key and were not asked.
             if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "the peer has stopped") }
             return .found(nil)
         }
         return .found(try await load(key, by: loader, LoadKey(cache: index.value, bytes: key.bytes), replacing: nil))
     }
 
-    /// Loads a key whose owner has no loader, and gives the owner the result: it stores it, and those who wait there get it.
+    /// Loads a key whose owner has no loader, and sends the result to the owner, which stores it and passes it to its waiters.
     package func load(_ key: HashedKey, under lease: LoadLease) async throws -> Found? {
         guard let loader else {
             _ = await end(lease, of: key, .gone)
@@ -51,13 +52,13 @@ extension UntypedCache {
         }
         let brought = Lock<ErasedLoader.Result?>(nil)
         do {
-            // With a key of its own, as the lease is this caller's alone.
+            // Include the lease number in the key, so that no other caller shares this load.
             let loadKey = LoadKey(cache: index.value, bytes: key.bytes, placement: lease.number)
             let found = try await load(key, by: loader, loadKey, replacing: lease.old) { result in brought.withLock { $0 = result } }
             _ = await end(lease, of: key, brought.withLock { $0 }.map { .loaded($0) } ?? .gone)
             return found
         } catch {
-            // If its loader did not run to its end, this caller has not failed: the next one loads.
+            // If the loader did not run to completion, report the lease as abandoned, so that the next caller loads the key.
             let end: LoadLease.End = loads.isShuttingDown ? .gone : LoadLease.End(error)
             guard let standIn = await self.end(lease, of: key, end) else { throw error }
             return standIn
@@ -79,8 +80,8 @@ extension UntypedCache {
 
     /// Calls the loader in the current task and does not store its result.
     /// - Parameters:
-    ///   - callerDepth: the ``LoadContext/depth`` of the read that caused the load.
-    ///   - brings: receives the loader's result.
+    ///   - callerDepth: The ``LoadContext/depth`` of the read that caused the load.
+    ///   - brings: Receives the loader's result.
     func loadUnstored(
         _ key: HashedKey, by loader: ErasedLoader, stamp: Stamp, callerDepth: Int = LoadContext.currentDepth, replacing old: Found? = nil,
         _ brings: (ErasedLoader.Result?) -> Void = { _ in }
@@ -95,8 +96,7 @@ extension UntypedCache {
         }
     }
 
-    /// What a load means to a read of this process. Nil: another one is to be made.
-    /// - Throws: what it failed with.
+    /// Converts a load's result into the outcome of a local read, or throws the load's error. Returns `nil` if another load is needed.
     package func result(of load: LoadResult) throws -> ReadOutcome? {
         switch load {
         case .value(let loaded): .found(Found(loaded))
@@ -108,8 +108,8 @@ extension UntypedCache {
         }
     }
 
-    /// Tells the key's owner how a lease ended, and waits until the value is stored.
-    /// - Returns: what stands in for a loader that failed.
+    /// Reports the outcome of a lease to the key's owner, and waits until the value is stored.
+    /// - Returns: A cached value to serve instead if the load failed, or `nil` if there is none.
     package func end(_ lease: LoadLease, of key: HashedKey, _ end: LoadLease.End) async -> Found? {
         let fence = invalidationFence(for: key)
         return await report(end, of: lease, key).flatMap { isInvalidated($0, of: key, by: fence) ? nil : $0 }
@@ -133,12 +133,12 @@ extension UntypedCache {
         case .at(let owner):
             let end = end.limited(to: cluster.valueBytesMax)
             func post(_ end: LoadLease.End) -> Bool { cluster.post(message(end, of: lease, key), to: owner) }
-            // A cancelled task gets no responses.
+            // A cancelled task cannot wait for a response, so the report is posted instead.
             if Task.isCancelled {
                 if !post(end) { _ = post(.gone) }
                 return nil
             }
-            // Other readers must not wait for a result that has not arrived. If it has, the owner ignores the second report.
+            // If the report may not have arrived, end the lease explicitly so that other readers do not wait. Duplicates are ignored.
             switch await cluster.call(owner, message(end, of: lease, key), patience: cluster.requestPatience) {
             case .value(let stale, _, _) where end.isFailure: return stale
             case .refused(.valueTooLarge): _ = post(.tooLong)
@@ -152,7 +152,7 @@ extension UntypedCache {
         }
     }
 
-    /// What a caller whose loader failed gets in its place.
+    /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
     func standIn(_ key: HashedKey, known: Stamp) -> Found? {
         guard case .value(let found) = holder.recall(key, known: known) else { return nil }
         if found.ttlMilliseconds == 0 { counters.add(.expiredHits) }
@@ -186,7 +186,7 @@ extension UntypedCache {
     }
 }
 
-/// What a caller's loader threw, as its text came from another peer.
+/// An error that a remote caller's loader threw. Only its description is sent over the network.
 struct CallersError: Error, CustomStringConvertible {
     let description: String
 }
@@ -195,7 +195,7 @@ extension LoadLease.End {
     var isGone: Bool { if case .gone = self { true } else { false } }
     var isFailure: Bool { if case .failed = self { true } else { false } }
 
-    /// Of the task that holds the lease. Whoever was cancelled, or found too many loaders running, has not failed: the next caller loads.
+    /// Classifies the lease holder's error. Cancellation and overload abandon the lease instead of failing it, so the next caller loads.
     package init(_ error: any Error) {
         let hasNotRun = Task.isCancelled || error is CancellationError || error.coded?.underlying is TooManyLoads
         self = hasNotRun ? .gone : .failed(error)
@@ -220,7 +220,7 @@ extension LoadLease.End {
 }
 
 extension CacheRequest {
-    /// A caller tells how its lease to load a key ended.
+    /// Handles a remote caller's report of the outcome of its load lease.
     func endLease(_ number: UInt64, replacing known: Stamp, _ outcome: Request.LeaseOutcome) {
         let (cache, key, reply, end) = (cache, key, reply, LoadLease.End(outcome, message))
         guard let loads = callers.takeBack(number, of: cache, reply.connection) else { return reply.refuse(.forgotten) }

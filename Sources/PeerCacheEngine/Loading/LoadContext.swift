@@ -1,7 +1,7 @@
-/// Marks the task of a running loader and the tasks that it starts, so that cache reads can tell that their result may be stored.
+/// Marks the task of a running loader and the tasks that it starts, so that their cache reads know that the result may be stored.
 ///
-/// Such reads bypass the near cache. A near-cache entry can be stale for a few milliseconds after an invalidation, but a value built
-/// from it would stay stale until it expires. They also must not wait for a batch that waits for them: see ``NestedBatchRead``.
+/// Such reads bypass the near cache. A near-cache entry can be stale for a few milliseconds after an invalidation, but a value built from
+/// it would stay stale until it expires. These reads also must not deadlock with a batch load. See ``NestedBatchRead``.
 package final class LoadContext: Sendable {
     /// The number of nested loaders in this process that led to this one, including itself.
     package let depth: Int
@@ -21,7 +21,7 @@ package final class LoadContext: Sendable {
         self.privateLoads = privateLoads
     }
 
-    /// The context of the loader that the current task works for. It is nil in a task that has outlived the loader that started it.
+    /// The context of the loader that the current task belongs to. It is `nil` in a task that has outlived the loader that started it.
     @inline(__always)
     package static var current: LoadContext? {
         guard runningCount.load(ordering: .relaxed) > 0, let context = inherited else { return nil }
@@ -45,7 +45,7 @@ package final class LoadContext: Sendable {
 }
 
 extension NearReader {
-    /// Whether the current task works for a loader, and so must not read near-cache entries.
+    /// Whether the current task belongs to a loader, and therefore must not read near-cache entries.
     @usableFromInline
     package static var isBypassed: Bool { LoadContext.current != nil }
 }

@@ -1,29 +1,28 @@
 internal import CoreMetrics
 
-/// What a peer holds that may stand in for the loader.
+/// A locally stored result that may be served instead of the loader's result.
 package enum Recalled: Sendable {
-    /// Of an expired value nothing is left of its time to live.
+    /// A stored value. If it has expired, its remaining TTL is zero.
     case value(Found)
-    /// The loader found no value a short time ago.
+    /// A cached absence, which means that the loader recently found no value.
     case absence
 }
 
-/// The loader brought something older than what is held, by the version of the data source. Counts as a failure.
+/// The error for a load that returned a lower source version than the stored value has.
 struct OutdatedSource: Error, CustomStringConvertible {
     var description: String { "the loader brought a lower source version than the one that is held" }
 }
 
 /// The special cases of a load: results that cannot be stored, stale values that replace a failed load, and refreshes.
 extension UntypedCache {
-    /// Loads that run on this peer for this cache.
     package var loadsRunning: Int { loads.count + fallbackLoads.count }
 
-    /// The data source has a value that cannot be stored: what is held would be read on as if it were current.
+    /// Removes the stored value because the data source has a newer one that cannot be stored. Otherwise, reads would return the old value.
     package func replace(_ key: HashedKey, by removal: Content, _ fill: (Content) async -> Bool) async {
         if key.withView(heldInfo)?.isTombstone == false { _ = await fill(removal) }
     }
 
-    /// Such a value reaches those who wait for it, and a caller on another peer only by a load of its own.
+    /// Counts an oversized value and warns once. Local waiters still receive such a value, but remote callers must load it themselves.
     func warnOfSize(_ byteCount: Int) {
         counters.add(.valuesTooLarge)
         guard !hasWarnedOfSize.exchange(true, ordering: .relaxed) else { return }
@@ -34,24 +33,24 @@ extension UntypedCache {
             ])
     }
 
-    /// What to store when the loader finds no value; nil: nothing.
-    /// - Parameter ttl: so long it is remembered; nil: as long as the cache's options say.
+    /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
+    /// - Parameter ttl: How long to cache the absence, or `nil` to use the cache's `absentFor`.
     func absence(of key: HashedKey, ttl: Duration?) -> Content? {
         let ttl = ttl ?? options.absentFor
         if ttl > .zero { return .absence(ttl: ttl) }
-        // A removal for each unknown key would displace those that are needed.
+        // Write a tombstone only if a value is stored. A tombstone for every unknown key would evict the ones that are needed.
         return key.withView(heldInfo)?.isTombstone == false ? .tombstone() : nil
     }
 
-    /// The source gave what is held a higher version than what the loader brought.
+    /// Returns whether the stored value has a higher source version than the loaded one.
     func isOutdated(_ loaded: LoadedValue, _ key: HashedKey) -> Bool {
         guard types.isVersioned, let held = held(key, orExpired: true) else { return false }
         return version(of: held) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
     }
 
-    // MARK: What stands in
+    // MARK: Serving stale values
 
-    /// For those who wait. An expired value is no stored one: near copies of it must not be made.
+    /// Returns the stored result for a load's waiters. An expired value is marked as not stored, so that it stays out of near caches.
     package func recall(_ key: HashedKey, known: Stamp) -> LoadResult? {
         switch holder.recall(key, known: known) {
         case .value(let found):
@@ -63,19 +62,19 @@ extension UntypedCache {
         }
     }
 
-    /// What the own store has.
+    /// Returns the cached absence or the value in the local store, even if the value has expired.
     package func recall(_ key: HashedKey) -> Recalled? {
         if isKnownAbsent(key) { return .absence }
         return held(key, orExpired: true).map { .value($0) }
     }
 
-    /// The loader found no value, and that is remembered.
+    /// Returns whether the key has a cached absence that has not expired.
     func isKnownAbsent(_ key: HashedKey) -> Bool {
         guard let info = key.withView(heldInfo) else { return false }
         return info.isAbsence && !cluster.isOver(info.expiry)
     }
 
-    // MARK: Loading again
+    // MARK: Refreshing
 
     package func isDue(_ hash: UInt64, _ info: EntryInfo) -> Bool { isDue(hash, info.stamp) { millisecondsLeft(info) } }
 
@@ -88,8 +87,8 @@ extension UntypedCache {
             && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: left, nowMilliseconds: now)
     }
 
-    /// The value may be one of a database that had not heard of a write in another region (``KeyOwner/limited(_:of:_:)``): it has to end, not to be
-    /// loaded anew from there.
+    /// Returns whether the value may come from a database that lags behind another region's write (``KeyOwner/limited(_:of:_:)``). Such a
+    /// value must expire instead of being refreshed, because a refresh would read the same lagging database.
     private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
         guard hasLaggingSource, let left else { return false }
         return cluster.milliseconds + left <= stamp.milliseconds + UInt64(options.sourceLag.millisecondsRoundedUp)
@@ -97,7 +96,7 @@ extension UntypedCache {
 
     func refreshIfDue(_ key: HashedKey, _ found: Found) { if isDue(key.hash, found) { refresh(key, above: found.stamp) } }
 
-    /// Loads a key that this peer owns again, unless something newer than the stamp is held. Nobody waits for it.
+    /// Reloads a key that this peer owns in the background, unless its stored entry is newer than `stamp`.
     package func refresh(_ key: HashedKey, above stamp: Stamp) {
         guard case .none = loads.progress(of: loadKey(key), guard: stamp) else { return }
         loads.refresh(miss(key, known: stamp, replacing: stamp))
@@ -105,8 +104,8 @@ extension UntypedCache {
 }
 
 extension KeyOwner {
-    /// What a load brings soon after a removal may be older: the database that it asked may not have heard of the write yet, least of all of one in
-    /// another region. So it is loaded again when it must have.
+    /// Shortens the TTL of a value that was loaded within `sourceLag` of a removal. The database may not have received the write yet,
+    /// especially one from another region, so the value must be reloaded once the lag has passed.
     func limited(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
 
         var removed = cache.store.cacheFloor(cache.index)

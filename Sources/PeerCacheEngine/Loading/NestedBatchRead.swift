@@ -1,11 +1,11 @@
-/// A loader's read of a cache that has a batch loader.
+/// Prevents deadlock when a loader reads a cache that has a batch loader.
 ///
 /// All keys of a batch wait for the same call of the loader. If that call reads one of them, or a key whose batch reads one of them, it
-/// waits for itself, although no key depends on itself. To break such a cycle, the read loads the key privately: in another call of the
-/// batch loader, whose result is neither stored nor shared with other batches.
+/// waits for itself, although no key depends on itself. To break such a cycle, the read loads the key privately, in a separate call of the
+/// batch loader whose result is neither stored nor shared with other batches.
 ///
-/// A cycle of batches within this process is detected at once. A cycle through another peer or another cache cannot be seen from here,
-/// so the private load starts after a delay and races the ordinary read.
+/// A cycle of batches within this process is detected immediately. A cycle through another peer or another cache cannot be detected, so the
+/// private load starts after a delay and races the ordinary read.
 struct NestedBatchRead: Sendable {
     private let cache: UntypedCache
     private let loader: ErasedLoader
@@ -21,7 +21,7 @@ struct NestedBatchRead: Sendable {
     /// How long a batch loader waits for its own cache's keys on other peers before it also loads them itself.
     private static let remoteDelay = Duration.milliseconds(100)
 
-    /// Returns nil unless the cache has a batch loader and the current task works for a loader.
+    /// Returns `nil` unless the cache has a batch loader and the current task belongs to a loader.
     init?(_ cache: UntypedCache) {
         guard let context = LoadContext.current, let loader = cache.loader, let batcher = loader.batcher,
             context.depth < Self.depthMax || context.depth < Self.depthMax + batcher.largestRunningBatch
@@ -31,7 +31,7 @@ struct NestedBatchRead: Sendable {
         privateLoads = isRecursive ? context.privateLoads : nil
     }
 
-    /// - Parameter callerCanLoad: whether the read is a `getOrLoad`, whose closure then takes the place of the private load.
+    /// - Parameter callerCanLoad: Whether the read is a `getOrLoad`, whose closure then replaces the private load.
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         if let outcome = privateLoads?.outcome(of: key.bytes) { return outcome }
         if isRecursive, batcher.isLoading(key.bytes) { return try await readPrivately(key, callerCanLoad: callerCanLoad) }
@@ -96,8 +96,8 @@ struct NestedBatchRead: Sendable {
         return outcome
     }
 
-    /// Runs `shared`, and also `fallback` if that takes longer than the delay. Returns the first result and cancels the other task.
-    /// - Parameter discard: receives the result of the slower task if it completed anyway.
+    /// Runs `shared`, and also `fallback` if `shared` takes longer than the delay. Returns the first result and cancels the other task.
+    /// - Parameter discard: Receives the result of the slower task if it completed anyway.
     private func race<Result: Sendable>(
         after delay: Duration, _ shared: @escaping @Sendable () async throws -> Result,
         against fallback: @escaping @Sendable () async throws -> Result, discard: (Result) async -> Void = { _ in }
@@ -107,7 +107,7 @@ struct NestedBatchRead: Sendable {
             group.addTask {
                 try await ClusterClock.sleep(for: delay)
                 do { return try await fallback() } catch let error as any CodedError where error.kind == .overloaded {
-                    // The shared read can still succeed. This task is cancelled when it ends.
+                    // Delay the error, because the shared read can still succeed. This task is cancelled when that read ends.
                     try await ClusterClock.sleep(for: cache.options.loadTimeout)
                     throw error
                 }

@@ -1,6 +1,6 @@
-/// The results of the private loads that one call of a batch loader has caused, directly or through nested calls (``NestedBatchRead``).
+/// Caches the results of the private loads caused by one call of a batch loader, directly or through nested calls (``NestedBatchRead``).
 ///
-/// Without them, a loader that reads each key's parent separately would load all ancestors again for every key. Reusing a result is safe
+/// Without it, a loader that reads each key's parent separately would load all ancestors again for every key. Reusing a result is safe
 /// because it only reaches that one call, whose keys were leased before any of these loads began.
 package final class PrivateLoads: Sendable {
     /// Set while a private load enters a batch, so that the nested call of the loader shares its caller's results.

@@ -1,11 +1,11 @@
 package import CoreMetrics
 
-/// What one cache measures beside its counters.
+/// The latency histograms and other metrics of one cache, apart from its counters.
 package final class CacheMetrics: Sendable {
     package enum Operation: Int, CaseIterable, Sendable { case get, getMany, set, remove }
     package enum Single: Int, CaseIterable, Sendable { case all }
 
-    /// Loader calls.
+    /// Records the durations of loader calls.
     package struct Loads: Sendable {
         package let durations = StripedHistograms<Single>(.loads)
         package let timer: Timer?
@@ -17,9 +17,9 @@ package final class CacheMetrics: Sendable {
     }
 
     package let labels: MetricLabels
-    /// What the last failed loader call threw.
+    /// The error from the most recent loader call that failed.
     package let loadError = Lock<(any Error)?>(nil)
-    /// Operations of this process; not those that a near copy answered: to look at a clock takes a good part of their time.
+    /// The latency of this process's operations. Near-cache hits are excluded, because reading the clock would slow them noticeably.
     package let operations = StripedHistograms<Operation>(.calls)
     package let loadDuration: Loads
 
@@ -29,36 +29,35 @@ package final class CacheMetrics: Sendable {
     }
 }
 
-/// What one cache counts on this peer.
+/// The counters that a peer keeps for each cache.
 package enum CacheCounter: Int, CaseIterable, Sendable {
-    /// Reads answered by a near copy, by the own store, by another peer.
+    /// Reads served by the near cache, by the local store, and by another peer.
     case nearHits, ownHits, peerHits
-    /// Reads that no copy answered, by `MissReason`: loaded, or absent. The last are those of which another peer did not say why.
+    /// Misses by `MissReason`, whether or not a load then found a value. The last counts misses for which another peer gave no reason.
     case missedNeverHeld, missedExpired, missedEvicted, missedRemoved, missedTagged, missedUndecodable, missedLost, missedUntold
-    /// Loader calls on this peer, those that threw or timed out, and callers that shared another's call.
+    /// Loader calls on this peer, calls that threw or timed out, and reads that shared a running load.
     case loads, loadErrors, coalescedWaits
-    /// Reads that found too many loaders running, or too many waiting for the same.
+    /// Reads rejected because too many loaders were running, or too many callers were waiting for the same load.
     case loadsRefused
-    /// Loads at the caller because no holder answered; not stored.
+    /// Loads that ran at the caller because no replica responded. Their results are not stored.
     case fallbackLoads
-    /// Requests of other peers for this cache.
+    /// Requests from other peers that this peer served.
     case served
     case sets, removes
     /// Stored bytes that the codec could not decode.
     case decodeFailures
-    /// Fills that lost against a newer write, removal or floor.
+    /// Loaded values that were not stored because of a newer write, removal or eviction watermark.
     case fillsForgotten
     /// Loaded values that are too large to be stored.
     case valuesTooLarge
-    /// Near hits that were compared with what the owner held, and those that were older.
+    /// Near-cache hits that were checked against the owner's entry, and those found to be stale.
     case nearSamples, nearStale
-    /// Reads that got an expired value, as the loader had not delivered.
+    /// Reads that returned an expired value because the loader failed or was slow.
     case expiredHits
-    /// Keys that the tier was asked for, as no peer held them: it had a value, or none.
+    /// Hits and misses in the tier, which is read when no peer has the key.
     case tierHits, tierMisses
 }
 
 extension StripedCounters<CacheCounter> {
-    /// For whatever reason.
     package var misses: UInt64 { WireMiss.allCases.reduce(value(.missedUntold)) { $0 &+ value($1.counter) } }
 }

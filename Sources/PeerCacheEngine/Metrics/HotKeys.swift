@@ -1,38 +1,39 @@
-/// The keys that this process reads most, of a sample of its reads: Space-Saving (Metwally, Agrawal and El Abbadi, "Efficient Computation of
-/// Frequent and Top-k Elements in Data Streams", 2005). Counts are halved every 30 seconds, so that what was read much once makes room.
+/// Estimates which keys this process reads most, from a sample of its reads. It uses the Space-Saving algorithm (Metwally, Agrawal and El
+/// Abbadi, "Efficient Computation of Frequent and Top-k Elements in Data Streams", 2005). Counts decay with a half-life of 30 seconds, so
+/// that keys that are no longer popular drop out.
 package final class HotKeys: Sendable {
     package struct Key: Hashable, Sendable {
         package let cache: CacheIndex
         package let bytes: [UInt8]
     }
     private struct State {
-        /// Reads that each key stands for. A new key takes the place of the least read one, and its count: that is the error.
+        /// The estimated reads of each key. A new key replaces the least-read one and inherits its count, which is recorded as the error.
         var counts: [Key: (count: Double, error: Double)] = [:]
         var total = 0.0
-        /// Since there are more than ``manyReads``.
+        /// The number of samples offered while the total was above ``manyReads``.
         var samples = 0
     }
     private enum Sampled: Int, CaseIterable, Sendable { case reads }
 
     private static let keysMax = 128
-    /// One read in so many is looked at.
+    /// One in this many reads is sampled.
     static let sampling: UInt64 = 64
     package static let halfLifeSeconds = 30.0
-    /// Above so many reads within the time that counts, about 100,000 a second, one sample of ``thinning`` is enough, and stands for all of them.
+    /// Above this total, which is about 100,000 reads per second, only one in ``thinning`` samples is kept, with a higher weight.
     private static let manyReads = 4_000_000.0
     private static let thinning = 8
 
     private let state = Lock(State())
     private let reads = StripedCounters<Sampled>()
 
-    /// A read that no near copy answered. One addition, for most.
+    /// Records a read that missed the near cache. For most reads, this costs one atomic addition.
     package func read(_ key: [UInt8], _ cache: CacheIndex) {
-        // Spread by the golden ratio: every 64th would be the same key again and again where reads repeat in a pattern.
+        // Scramble the count with the golden ratio. Sampling every 64th read would always pick the same key of a repeating pattern.
         let place = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
         if place < .max / Self.sampling { add(Key(cache: cache, bytes: key), standingFor: Double(Self.sampling)) }
     }
 
-    /// As ``read(_:_:)`` for each key of a batch. Keys that are still open are skipped, because they are counted when they are read singly.
+    /// Like ``read(_:_:)`` for each key of a batch. Unresolved keys are skipped, because they are counted when read individually.
     package func read(_ keys: KeyList, _ answers: [ManyAnswer], _ cache: CacheIndex) {
         // One multiplication is not enough here: for batches of a fixed size, the first index would visit only a few positions.
         let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15
@@ -43,7 +44,7 @@ package final class HotKeys: Sendable {
         }
     }
 
-    /// Somebody who adds at the same time may lose: it is a sample.
+    /// Adds a sample that represents `count` reads. The sample is dropped if another thread holds the lock.
     package func add(_ key: Key, standingFor count: Double) {
         _ = state.withLockIfAvailable { state in
             var count = count
@@ -64,16 +65,16 @@ package final class HotKeys: Sendable {
         }
     }
 
-    /// Every ten seconds.
+    /// Decays the counts. Call this every ten seconds.
     package func age() {
-        let factor = 0.793_700_526  // the third root of a half
+        let factor = 0.793_700_526  // The cube root of 1/2.
         state.withLock { state in
             state.total *= factor
             state.counts = state.counts.mapValues { ($0.count * factor, $0.error * factor) }.filter { $0.value.count >= 1 }
         }
     }
 
-    /// The most read ones, the first first, with their share of all reads. Not those of which most may be the count that they took over.
+    /// Returns the hottest keys in descending order, with their share of all reads. Keys whose count may be mostly error are omitted.
     package func top(_ count: Int) -> [(key: Key, share: Double, reads: Double)] {
         let (counts, total) = state.withLock { ($0.counts, $0.total) }
         guard total > 0 else { return [] }

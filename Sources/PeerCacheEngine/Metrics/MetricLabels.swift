@@ -1,7 +1,7 @@
-/// Labels that many samples share, with their text made once.
+/// A set of labels that many metric samples share, so that it has to be formatted only once.
 package final class MetricLabels: Sendable {
     package let pairs: [(String, String)]
-    /// `name="value",…`, as Prometheus' text format has it.
+    /// The labels in the Prometheus text format: `name="value",…`.
     package let text: String
 
     package init(_ pairs: [(String, String)]) {
@@ -11,7 +11,7 @@ package final class MetricLabels: Sendable {
 
     package func adding(_ name: String, _ value: String) -> MetricLabels { MetricLabels(pairs + [(name, value)]) }
 
-    /// Backslash, quotation mark and line feed are the characters that the text format escapes.
+    /// Escapes backslashes, double quotes and line feeds, as the Prometheus text format requires.
     package static func escaped(_ value: String) -> String {
         guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else { return value }
         var text = ""

@@ -1,23 +1,23 @@
-/// Keeps near copies coherent across peers: as owner it remembers who has copies of its keys and tells them of changes, as reader it drops what
-/// it is told about.
+/// Keeps near caches coherent across peers. As an owner, it tracks which peers have near-cache entries for its keys and sends them
+/// invalidations. As a reader, it applies the invalidations that it receives.
 ///
-/// Each owner numbers what it tells each receiver, and its answers say how far that has come. A reader that misses a number, loses the
-/// connection or sees the owner replaced holds all copies of that owner for suspect: they are misses. What is left to
-/// `CacheOptions.nearFor` is an owner that is cut off and does not know it.
+/// An owner numbers its invalidations per reader, and includes the latest number in its responses. A reader that detects a gap, loses the
+/// connection or sees the owner replaced treats all entries from that owner as misses. `CacheOptions.nearFor` bounds the staleness in the
+/// remaining case, where an owner is partitioned and does not know it.
 package final class NearCoherence: Sendable {
-    /// Directories, so that event loops seldom wait for each other.
+    /// The number of shards of the sharer directory. Sharding reduces lock contention between event loops.
     private static let partCount = 16
-    /// Longest time that an answer may take to its reader, where the copy's life begins. The owner remembers the copy for that much longer.
+    /// The longest expected transit time of a response. An entry's lifetime starts on arrival, so the owner tracks it this much longer.
     private static let transitMilliseconds: UInt64 = 10_000
 
-    /// A peer that reads, as its owner sees it.
+    /// The state that an owner keeps for each reading peer.
     private final class Receiver: Sendable {
         let peer: PeerID
-        /// Which bit of a set of sharers stands for it. With more than 64 readers some share one and are told of each other's keys too.
+        /// The reader's bit in a set of sharers. With more than 64 readers, some share a bit and receive each other's invalidations.
         let bit: UInt64
-        /// Number of the last message.
+        /// The sequence number of the last invalidation.
         let number: Atomic<UInt64>
-        /// A message was lost: it must be told that everything is suspect.
+        /// Whether an invalidation was lost, so that the reader must be sent a full invalidation.
         let isBehind = Atomic(false)
 
         init(_ peer: PeerID, bit: UInt64, number: UInt64) {
@@ -28,7 +28,7 @@ package final class NearCoherence: Sendable {
 
         func next() -> UInt64 { number.wrappingAdd(1, ordering: .relaxed).newValue }
 
-        /// What is sent next shows a gap.
+        /// Skips a sequence number, so that the reader detects a gap in the next message.
         func skip() {
             _ = next()
             isBehind.store(true, ordering: .relaxed)
@@ -51,9 +51,9 @@ package final class NearCoherence: Sendable {
     private let counters: StripedCounters<PeerCounter>
     private let parts: [Part]
     private let receivers = Lock(Receivers())
-    /// Everybody is to be told with the next tick that all copies are suspect.
+    /// Whether a repair has happened, so that the next tick must send all readers a full invalidation.
     private let isRepaired = Atomic(false)
-    /// By owner.
+    /// The sequence of invalidations received from each owner.
     private let heard = Lock<[PeerID: InvalidationSequence]>([:])
 
     init(
@@ -65,9 +65,9 @@ package final class NearCoherence: Sendable {
 
     // MARK: As owner
 
-    /// Notes that a peer is about to be answered with a key's content, which it may keep for `nearFor`. The caller makes sure that the content
-    /// was not replaced before this returned: it reads the content, or looks at the guard, afterwards.
-    /// - Returns: for the answer.
+    /// Registers a peer that is about to receive a key's value and may keep it for `nearFor`. To rule out a concurrent write, the caller
+    /// must read the value, or recheck its stamp, after this returns.
+    /// - Returns: The invalidation sequence number for the response.
     func share(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearFor: Duration) -> UInt64 {
         let receiver = receiver(peer), now = ClusterClock.coarseMilliseconds
         let until = (now &+ Self.transitMilliseconds).addingReportingOverflow(UInt64(nearFor.millisecondsRoundedUp))
@@ -76,26 +76,26 @@ package final class NearCoherence: Sendable {
         }
         if let displaced {
             counters.add(.sharersDisplaced)
-            // Whatever they have goes.
+            // The directory can no longer track the displaced key, so invalidate it regardless of its stamp.
             tell(displaced.sharers, .key(hash: displaced.hash, below: Stamp(clock: clock.mint(above: 0), origin: .max)))
         }
         return receiver.number.load(ordering: .relaxed)
     }
 
-    /// A key's content has been replaced, or was dropped and is loaded again.
+    /// Sends invalidations to the readers of a key whose value was replaced, or was reloaded after being dropped.
     func changed(_ hash: UInt64, _ stamp: Stamp) {
         let sharers = part(hash).directory.withLock { $0.changed(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds) }
         if sharers != 0 { tell(sharers, .key(hash: hash, below: stamp)) }
     }
 
-    /// A slot was made equal to another holder's: keys may have changed that nobody was told of.
+    /// Invalidates near-cache entries after a slot was repaired, because its keys may have changed without individual invalidations.
     func repaired(_ slot: Slot) {
         near.suspect(CollectionOfOne(slot))
-        // Repairs come in crowds after a partition: told once.
+        // Repairs come in bursts after a partition, so they are coalesced into one invalidation at the next tick.
         if table.routing.placement.owner(of: slot) == table.routing.me { isRepaired.store(true, ordering: .relaxed) }
     }
 
-    /// What this peer holds is no longer what it was when it answered.
+    /// Invalidates all near-cache entries that other peers have received from this peer.
     package func changedEverything() {
         for part in parts { part.directory.withLock { $0.removeAll() } }
         tell(.max, .everything)
@@ -106,7 +106,7 @@ package final class NearCoherence: Sendable {
     }
 
     private func tell(_ receiver: Receiver, _ subject: WireInvalidation.Subject) {
-        // Numbered under the connection's lock: in the order in which they leave.
+        // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
             frames.append(WireInvalidation(subject, number: receiver.next()))
         }
@@ -117,7 +117,7 @@ package final class NearCoherence: Sendable {
         receivers.withLock { receivers in
             if let receiver = receivers.byPeer[peer] { return receiver }
             receivers.count &+= 1
-            // Above every number that this peer may have got before it was forgotten.
+            // Start from the clock, so that the numbers are above any that the peer received before its state was discarded.
             let receiver = Receiver(peer, bit: 1 << (receivers.count % 64), number: clock.reading())
             receivers.byPeer[peer] = receiver
             return receiver
@@ -128,7 +128,7 @@ package final class NearCoherence: Sendable {
 
     // MARK: As reader
 
-    /// Whether an answer of this owner may be kept: the owner says so, and all that it told before has arrived.
+    /// Returns whether a response may be near-cached. The owner must allow it, and all of its earlier invalidations must have arrived.
     func mayKeep(_ number: UInt64, from owner: PeerID) -> Bool {
         guard number != 0 else { return false }
         if heard.withLock({ $0[owner, default: InvalidationSequence()].expect(number) }) { return true }
@@ -143,7 +143,7 @@ package final class NearCoherence: Sendable {
         switch invalidation.subject {
         case .everything: suspect(owner)
         case .key(let hash, let stamp):
-            // A stamp that cannot be believed would raise a floor that refuses everything.
+            // A stamp that is too far in the future would raise a watermark that rejects all new entries.
             if clock.accepts(stamp) { near.invalidate(hash: hash, upTo: stamp) } else { suspect(owner) }
         }
     }
@@ -153,7 +153,7 @@ package final class NearCoherence: Sendable {
         suspect(owner)
     }
 
-    /// What this peer has from an owner may be outdated.
+    /// Invalidates all local near-cache entries for the slots of an owner, because they may be stale.
     private func suspect(_ owner: PeerID) {
         let placement = table.routing.placement
         near.suspect(Slot.all.filter { placement.owner(of: $0) == owner })
@@ -161,13 +161,13 @@ package final class NearCoherence: Sendable {
 
     // MARK: Connections and members
 
-    /// What was on its way in either direction may be lost.
+    /// Handles a broken connection, on which invalidations may have been lost in either direction.
     package func closed(to peer: PeerID) {
         if let receiver = receivers.withLock({ $0.byPeer[peer] }) { receiver.skip() }
         suspect(peer)
     }
 
-    /// Tells those that missed a message, once there is a connection. Called every 100 ms.
+    /// Sends a full invalidation to the readers that missed a message, once they are connected. Called every 100 ms.
     package func tick() {
         if isRepaired.exchange(false, ordering: .relaxed) { changedEverything() }
         let view = table.routing.view

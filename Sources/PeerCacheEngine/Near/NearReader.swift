@@ -1,4 +1,4 @@
-/// The part of an object in the near store that does not depend on the type of its value.
+/// The base class of near-cache entries. It holds the state that does not depend on the value's type.
 @usableFromInline
 package class NearObject: @unchecked Sendable {  // unchecked: it is immutable, and so is its only subclass
     package final let tags: NearTags?
@@ -6,7 +6,7 @@ package class NearObject: @unchecked Sendable {  // unchecked: it is immutable, 
     init(tags: NearTags?) { self.tags = tags }
 }
 
-/// A value in the near store: decoded, or its bytes where readers get objects of their own.
+/// A near-cache entry. It holds the decoded value, or the encoded bytes if each reader must get its own object.
 @usableFromInline
 package final class NearBox<Value: Sendable>: NearObject, @unchecked Sendable {  // unchecked: it is immutable
     @usableFromInline package let value: Value
@@ -17,10 +17,10 @@ package final class NearBox<Value: Sendable>: NearObject, @unchecked Sendable { 
     }
 }
 
-/// One cache's way to its near copies: plain pointers, so that a hit touches no reference count that threads share. Whoever uses it holds
-/// the `UntypedCache` that owns what they point at.
+/// The fast path for near-cache hits of one cache. It uses unmanaged pointers, so that a hit touches no shared reference count. Its user
+/// must keep alive the `UntypedCache` that owns the referenced objects.
 ///
-/// `@unchecked Sendable` is safe: what the pointers lead to may be used from every thread and lives as long as the core.
+/// `@unchecked Sendable` is safe because the referenced objects are thread-safe and live as long as that `UntypedCache`.
 @usableFromInline
 package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let store: Unmanaged<NearStore>
@@ -30,9 +30,9 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let sampler: Unmanaged<NearSampler>
     /// A hit is sampled if the scrambled count of its stripe is at most this value.
     private let sampleThreshold: UInt64
-    /// Near copies are made, as decoded values.
+    /// Whether the near cache is enabled and stores decoded values.
     @usableFromInline package let isOn: Bool
-    /// They are made as bytes: each reader decodes an object of its own.
+    /// Whether the near cache is enabled and stores encoded values, so that each reader decodes its own object.
     @usableFromInline package let isEncoded: Bool
 
     package init(_ core: UntypedCache) {
@@ -47,20 +47,20 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         sampleThreshold = sampling == 0 ? 0 : UInt64.max >> (UInt64.bitWidth - (sampling - 1).leadingZeroBitCount)
     }
 
-    /// A copy that stays in place until it is given back.
+    /// A near-cache entry that is protected from being freed until it is passed to `leave`.
     @usableFromInline
     package struct Hit {
         @usableFromInline package let object: UnsafeRawPointer
         fileprivate let line: NearReaders.Line?
     }
 
-    /// The near copy of a key, or nil. Give a hit back by ``leave(_:)`` at once: no suspension and no user code in between, but for copying
-    /// the value.
+    /// Returns the key's near-cache entry, or `nil` on a miss. Copy the value and call ``leave(_:)`` immediately, without suspending or
+    /// running any other user code in between.
     @usableFromInline
     package func enter(_ key: UnsafeRawBufferPointer) -> Hit? {
         store._withUnsafeGuaranteedRef { store in
-            // The coarse clock is behind by a timer tick of the system, some milliseconds, or more when the machine was held up; near the end
-            // the exact one decides.
+            // The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that
+            // are close to expiry are therefore checked against the precise clock.
             let now = ClusterClock.coarseMilliseconds
             guard let hit = store.enter(hash: HashSecret.hash(key, secretAt: secret), cache: cache, key: key, nowMilliseconds: now) else {
                 return nil

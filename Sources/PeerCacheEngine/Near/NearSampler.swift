@@ -1,15 +1,15 @@
-/// Measures how often near hits are stale: one hit in so many is noted with the stamp of its copy, and within 100 ms or so the key's owner is
-/// asked for the stamp that it holds. The hit was stale if that one is newer than the copy's and not newer than the hit, by the hybrid clock.
+/// Measures how often near-cache hits are stale. It records the stamps of a sample of hits, and asks each key's owner for its current stamp
+/// within about 100 ms. A hit was stale if the owner's stamp is newer than the entry's but not newer than the hit itself.
 ///
-/// Hits whose owner does not answer or holds nothing do not count. Clocks that differ can make a hit of the last moment before a write count
-/// as stale, and a key that is written again before the owner is asked hides a stale hit.
+/// A sample is ignored if the owner does not respond or has no entry. Clock skew can make a hit just before a write count as stale, and a
+/// second write before the owner is asked hides a stale hit.
 final class NearSampler: Sendable {
-    /// Samples that wait; more are dropped.
+    /// The maximum number of pending samples. Further ones are dropped.
     private static let waitingMax = 64
 
     struct Sample: Sendable {
         var key: [UInt8]
-        /// Clocks of the copy's stamp and of the hit.
+        /// The hybrid clock values of the entry's stamp and of the moment of the hit.
         var clock: UInt64
         var hit: UInt64
     }
@@ -18,7 +18,7 @@ final class NearSampler: Sendable {
 
     init(clock: ClusterClock) { hybrid = clock }
 
-    /// Allocates: for one hit in many.
+    /// Records a sampled hit. This allocates, which is acceptable because few hits are sampled.
     func note(_ key: UnsafeRawBufferPointer, clock: UInt64) {
         let sample = Sample(key: Array(key), clock: clock, hit: hybrid.reading())
         _ = waiting.withLockIfAvailable { if $0.count < Self.waitingMax { $0.append(sample) } }
@@ -33,7 +33,7 @@ final class NearSampler: Sendable {
 }
 
 extension UntypedCache {
-    /// Compares the near hits that were noted. Called every 100 ms.
+    /// Checks the sampled near-cache hits against their owners. Called every 100 ms.
     func compareSamples() {
         let samples = sampler.take()
         if samples.isEmpty { return }
@@ -42,14 +42,14 @@ extension UntypedCache {
         cluster.tasks.start {
             for sample in samples {
                 guard let held = await self.heldByOwner(sample.key) else { continue }
-                // In this order: who sees the sample sees whether it was stale.
+                // Count staleness first, so that a reader of the counters that sees the sample also sees whether it was stale.
                 if held > sample.clock, held <= sample.hit { self.counters.add(.nearStale) }
                 self.counters.add(.nearSamples)
             }
         }
     }
 
-    /// Clock of the value or removal that the owner holds; nil: it does not answer, or holds nothing.
+    /// Returns the clock of the owner's value or tombstone for a key, or `nil` if the owner has neither or does not respond.
     private func heldByOwner(_ key: [UInt8]) async -> UInt64? {
         let key = self.key(key)
         guard let owner = cluster.routing.owner(key.hash) else { return nil }

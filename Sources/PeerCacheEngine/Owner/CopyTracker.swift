@@ -1,7 +1,7 @@
-/// How far the writes of this peer, as the owner of keys, have copies (`Protocol.md, "The caller's journal"`). Callers ask for it.
+/// Tracks how far this owner's writes have been replicated. Callers poll it to trim their journals (`Protocol.md, "The caller's journal"`).
 package final class CopyTracker: Sendable {
     private let progress = Lock(CopyProgress())
-    /// A round is under way.
+    /// Whether a round of checks is in progress.
     private let isAsking = Atomic(false)
     private let cluster: Cluster
     private let replicator: Replicator
@@ -10,21 +10,21 @@ package final class CopyTracker: Sendable {
         (self.cluster, self.replicator) = (cluster, replicator)
     }
 
-    /// Clock up to which all writes of this peer have copies.
+    /// The clock reading up to which all of this peer's writes have been replicated.
     var copiedThrough: UInt64 { progress.withLock { $0.through } }
 
-    /// A write begins whose caller may keep a journal. Before its stamp is minted.
+    /// Starts tracking a write that its caller may journal. Call this before minting the stamp, and pass the result to `ended`.
     package func began() -> Int { progress.withLock { $0.began() } }
 
-    /// Before copies are sent.
-    /// - Parameter side: from ``began()``.
+    /// Records the replicas that a write is about to be sent to.
+    /// - Parameter side: The buffer index that ``began()`` returned.
     func sends(_ side: Int, _ hash: UInt64, to holders: [PeerID]) {
         progress.withLock { $0.sends(side, slot: Slot(hash: hash), to: holders) }
     }
 
     package func ended(_ side: Int) { progress.withLock { $0.ended(side) } }
 
-    /// A copy was sent, and nobody waits for its answer any more: the next round finds out whether it arrived.
+    /// Records a sent write whose acknowledgement is no longer awaited. The next round checks whether it arrived.
     func sent(_ hash: UInt64, to holder: PeerID) {
         progress.withLock { progress in
             let side = progress.began()
@@ -33,21 +33,21 @@ package final class CopyTracker: Sendable {
         }
     }
 
-    /// The connection to a holder broke, and with it what was on its way.
+    /// Marks the in-flight writes to a replica as missed, because its connection has broken.
     func lost(to holder: PeerID) {
         let slots = progress.withLock { $0.slots(sentTo: holder) }
         if !slots.isEmpty { replicator.missed(slots, by: holder) }
     }
 
-    /// For a peer whose clock goes back: what it wrote went nowhere.
+    /// Resets the progress after the clock has moved backwards. The earlier writes never reached other peers.
     package func startOver() { progress.withLock { $0.startOver() } }
 
-    /// Called every 100 ms: asks the holders whether they have what was sent to them.
+    /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
     package func tick() {
         // The flag is set before the round is read, because a check of a round that has just ended would complete the next one.
         guard !isAsking.exchange(true, ordering: .acquiringAndReleasing) else { return }
         let copies = progress.withLock { progress in
-            // Minted under the lock: whoever begins a write after this gets a higher stamp.
+            // The clock is read under the lock, so every write that begins later gets a higher stamp.
             progress.beginRound(clock: cluster.clock.mint(above: 0))
             return progress.sentInRound
         }
@@ -65,7 +65,7 @@ package final class CopyTracker: Sendable {
         if isStarted == nil { isAsking.store(false, ordering: .releasing) }
     }
 
-    /// How far a peer's writes have copies. Its answer comes after it has taken in what was sent to it before. Nil: none came.
+    /// Returns another peer's replication progress, or `nil` if it does not respond. It responds after applying all earlier messages.
     func copiedThrough(at other: PeerID) async -> UInt64? {
         guard case .clock(let clock) = await cluster.call(other, Message(.readClock), patience: cluster.requestPatience) else { return nil }
         return clock

@@ -27,7 +27,7 @@ extension KeyOwner {
             }
             switch answer {
             case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
-            case .takingOver, .refused: break  // the caller asks for it alone
+            case .takingOver, .refused: break  // The caller will retry this key individually.
             case .later: missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
             case .absent: items.append(unloaded: index)
             }
@@ -36,11 +36,11 @@ extension KeyOwner {
         load(missing, items, request, keepsNear: keepsNear)
     }
 
-    /// Loads the keys that a `getMany` misses, and answers when all are there, or when a further load might end after the caller's deadline: it asks
-    /// again for what the answer does not name.
+    /// Loads the keys that a `getMany` missed. It responds when all are loaded, or when another load might outlast the caller's deadline.
+    /// The caller then requests the keys that the response omits.
     private func load(_ missing: [(index: Int, key: HashedKey)], _ held: BatchItems, _ request: CacheRequest, keepsNear: Bool) {
         let callers = request.callers, reply = request.reply
-        // A tenth of the time is left for the network.
+        // Reserve a tenth of the timeout for the network.
         let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
         let items = Lock(held)
         guard let ticket = callers.enter(cache, for: reply) else { return cache.answer(reply, with: .refused) }
@@ -50,13 +50,13 @@ extension KeyOwner {
                 _ = try await cache.loadMany(count: missing.count, until: deadline) { place in
                     let (index, key) = missing[place]
                     guard callers.isAwaited(ticket, for: reply) else { throw CancellationError() }
-                    // It may have another owner by now, which the caller has to ask.
+                    // Skip a key that has moved to another owner, so that the caller retries it there.
                     guard cluster.routing.isOwned(key.hash) else { return }
                     let result = await withCheckedContinuation { continuation in
                         callers.joinLoad(key, of: cache, for: reply, isLate: true) { continuation.resume(returning: $0) }
                     }
                     if case .refused = result { throw EngineError(.overloaded, "\(TooManyLoads())", underlying: TooManyLoads()) }
-                    // The caller must not ask for the key again by itself: the loader would run once more.
+                    // Fail the whole request. Otherwise, the caller would retry the key individually and run the loader again.
                     if case .failed(let error) = result, [.loadFailed, .timedOut].contains(Response(loadError: error).status) {
                         throw error
                     }
@@ -72,17 +72,17 @@ extension KeyOwner {
         if !isStarted { callers.leave(ticket, for: reply) }
     }
 
-    /// Writes that need no answers of others.
+    /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
     func serveWriteMany(_ request: CacheRequest, begun: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.refuse(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
-        // Its caller notes all under the first stamp: no round of copies ends between the first and the last.
+        // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
         let side = cache.writes.copies.began()
         defer { cache.writes.copies.ended(side) }
         var first = Stamp.zero, left: [UInt8] = []
         for (key, value) in WirePairs(request.message.body) {
             guard value.count <= cluster.valueBytesMax else {
-                left.append(1)  // refused when it comes alone
+                left.append(1)  // The caller retries this pair individually, and gets the error then.
                 continue
             }
             let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
@@ -99,13 +99,13 @@ extension KeyOwner {
 
 }
 
-/// The items of a `getMany` answer. It says nothing of keys that the caller has to ask for alone.
+/// Builds the body of a `getMany` response. Keys that the caller must read individually are omitted.
 private struct BatchItems: Sendable {
-    /// Bytes of items in one answer, so that it stays below what travels in chunks.
+    /// The maximum size of the body, which keeps it below the threshold for chunked transfer.
     static let bytesMax = 224 * 1024
 
     private var bytes: [UInt8] = []
-    /// What the caller is told about near copies: the lowest of its items', as one that may not be kept speaks for all.
+    /// The lowest invalidation sequence number among the items. If one item must not be near-cached (0), that applies to all.
     private var near: UInt64?
 
     var isEmpty: Bool { bytes.isEmpty }
@@ -120,15 +120,14 @@ private struct BatchItems: Sendable {
 
     mutating func append(unloaded index: Int) { WireItems.append(unloaded: index, to: &bytes) }
 
-    /// Appends a value if there is room.
     mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ life: WireItem.Life?) {
         if bytes.count + value.count + (life?.tags.bytes.count ?? 0) <= Self.bytesMax { WireItems.append(index, value, life, to: &bytes) }
     }
 
-    /// What a load brought.
+    /// Appends the result of a load.
     /// - Parameters:
-    ///   - near: nil: the caller keeps no near copies.
-    ///   - hasLoader: false: if there is no value, the caller may have a loader.
+    ///   - near: The invalidation sequence number, or `nil` if the caller does not use its near cache.
+    ///   - hasLoader: Whether this peer has a loader. If not, a miss is reported as unloaded, because the caller may have one.
     mutating func append(_ result: LoadResult, _ index: Int, near: UInt64?, hasLoader: Bool) {
         if let near { note(near: near) }
         switch result {

@@ -1,13 +1,13 @@
-/// What a peer does as the owner of a key in a primary-backup cache (`Protocol.md, "At the owner"`).
+/// Implements the owner's side of a primary-backup cache (`Protocol.md, "At the owner"`).
 ///
-/// Callers in this process, other peers and other regions all come here. It acts only while it serves the key's slot. This file has the
-/// read path, up to the ``SingleFlight`` that shares a load among its readers.
+/// It handles local callers, other peers and other regions, but only while this peer serves the key's slot. This file contains the read
+/// path, up to the ``SingleFlight`` that shares a load among its readers.
 package struct KeyOwner: KeyHolder {
     package let cache: UntypedCache
 
     package var cluster: Cluster { cache.cluster }
 
-    // MARK: Requests of other peers
+    // MARK: Requests from other peers
 
     func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, keepsNear: Bool) {
         let cache = cache, reply = request.reply, routing = cluster.routing
@@ -52,12 +52,12 @@ package struct KeyOwner: KeyHolder {
 
     // MARK: Reads
 
-    /// What the owner can say at once.
+    /// The result of a read that the owner can determine without waiting.
     package enum Answer<Value> {
         case found(Value)
-        /// The key has no value, and nobody here could load it.
+        /// The key has no value, and this peer has no way to load it.
         case absent
-        /// ``UntypedCache/joinLoad(_:known:offers:)`` finds it, or has it loaded.
+        /// The key is not stored. ``UntypedCache/joinLoad(_:known:offers:)`` will find or load it.
         case later
         /// This peer does not have the key's slot yet. ``KeyOwner/readFromTakeoverSource(_:completion:)`` may find the value.
         case takingOver
@@ -66,8 +66,8 @@ package struct KeyOwner: KeyHolder {
     }
 
     /// - Parameters:
-    ///   - offers: the caller would load the key itself.
-    ///   - lookUp: reads the own store, in the form that the caller needs.
+    ///   - offers: Whether the caller can load the key itself.
+    ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
     package func read<Value>(_ hash: UInt64, _ routing: Routing, offers: Bool = false, lookUp: () -> Value?) -> Answer<Value> {
         let admission = cache.replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
         guard admission == .admitted else { return admission == .takingOver ? .takingOver : .refused }
@@ -88,12 +88,12 @@ package struct KeyOwner: KeyHolder {
         return found
     }
 
-    /// Finds a key for all who wait for it, or has it loaded: that there is no value may be remembered; then come the own store,
-    /// the tier, and the loader, whose result is stored and copied.
+    /// Resolves a miss for all waiters. It tries a cached absence, the local store, the tier, and finally the loader, whose result is
+    /// stored and replicated.
     package func findOrLoad(_ key: HashedKey, lease: Lease) async -> LoadResult {
         if cache.recalls || cache.loads.canLend(lease.stamp), mayUseHeld(key.hash), cache.isKnownAbsent(key) { return .absent }
-        // Also what is in the own store: the load before this one may have ended between the reader's look and its joining. And if the key has another
-        // owner by now, those who wait get what is found, and `fill` stores nothing.
+        // Check the store again, because an earlier load may have finished after the reader's miss but before it joined. If the key has
+        // moved to another owner, the waiters still get the result, but `fill` does not store it.
         if cache.replicator.isServing(key.hash), let found = cache.held(key), found.stamp > lease.replaced {
             return .value(LoadedValue(found))
         }
@@ -121,7 +121,7 @@ package struct KeyOwner: KeyHolder {
 
     package func isHeld(_ hash: UInt64) -> Bool { cache.replicator.holds(Slot(hash: hash)) }
 
-    /// Stores what a loader or the tier brought, unless something newer was written meanwhile, and sends the copies.
+    /// Stores and replicates a result from the loader or the tier. Returns `false` if a newer write or placement has superseded it.
     package func fill(_ content: Content, to key: HashedKey, _ lease: Lease, writesBehind: Bool) -> Bool {
         let content = cache.hasLaggingSource ? limited(content, of: key, lease.stamp) : content
         guard cache.replicator.access(to: key.hash).mayFill(loadedUnder: lease.placement, current: cluster.routing.digest) else {
@@ -130,7 +130,7 @@ package struct KeyOwner: KeyHolder {
         let result: WriteResult = key.withView { key in
             content.withView { content in
                 if case .value(let value, _, _, _) = content {
-                    // A value with an outdated version is not sent to the other holders either, so no floor has to rise above its stamp.
+                    // Skip an outdated version without raising the eviction watermark. It is not replicated, so it cannot return later.
                     let version = cache.store.sourceVersion(value, cache.index)
                     guard version == 0 || cache.store.wants(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
                     else {
@@ -140,12 +140,12 @@ package struct KeyOwner: KeyHolder {
                 return cache.apply(content, to: key, stamp: lease.stamp)
             }
         }
-        // Of a removal the floor is enough.
+        // A removal succeeds even if its tombstone was dropped, because the eviction watermark still rejects older writes.
         guard result == .stored || content.isRemoval && result == .forgotten else {
             cache.counters.add(.fillsForgotten)
             return false
         }
-        // Older copies than what was evicted here may still be elsewhere.
+        // Near caches may still have an older value, even though this peer has evicted it.
         outdateNearCopies(of: key, below: lease.stamp)
         send(content, of: key, stamp: lease.stamp, to: otherHolders(key.hash))
         if writesBehind { cache.backingStore?.writeBehind(HeldKey(key, of: cache), hash: key.hash, lease.stamp) }
@@ -153,28 +153,28 @@ package struct KeyOwner: KeyHolder {
     }
 
     func readThrough(_ key: HashedKey, _ lease: Lease) async -> ReadThrough {
-        // A value that is being refreshed is in the backing store too, and is of no use.
+        // A refresh skips the backing store, which would only return the value that is being replaced.
         guard let store = cache.backingStore, lease.replaced == .zero, cache.replicator.isServing(key.hash) else { return .unknown }
         return await store.readThrough(key, for: self, lease)
     }
 
-    /// Tells the replicas that the key is in use, so that they do not evict it (`Protocol.md, "Isolation of caches"`).
+    /// Records a read to be reported to the replicas, so that they do not evict the key (`Protocol.md, "Isolation of caches"`).
     func recordRead(_ hash: UInt64) { if cache.options.copies > 1 { cache.replicator.recentReads.record(cache.id(hash)) } }
 }
 
 // MARK: Loads
 
 extension UntypedCache {
-    /// Waits for the load of a key that this peer owns.
+    /// Starts or joins the load of a key that this peer owns, and waits for its result.
     /// - Parameters:
-    ///   - known: the highest stamp that the caller knows of.
-    ///   - offers: the caller would load the key itself: it may get the lease.
+    ///   - known: The latest stamp that the caller knows for the key.
+    ///   - offers: Whether the caller can load the key itself, in which case it may be granted the lease.
     package func joinLoad(_ key: HashedKey, known: Stamp = .zero, offers: Bool) async -> LoadResult {
         await loads.wait { joinLoad(key, known: known, offers: offers, waiter: $0) }
     }
 
-    /// The same for another peer's request. The waiter gets what stands in for the loader, if that fails, takes too long, or need not be asked.
-    /// - Returns: to give up with.
+    /// Starts or joins a load without suspending. `waiter` may get a cached result instead if the loader fails, is slow or is not needed.
+    /// - Returns: The ID with which the wait can be abandoned.
     package func joinLoad(_ key: HashedKey, known: Stamp, offers: Bool, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         var miss = missCheckingTags { self.miss(key, known: max(known, $0)) }
         miss.canLoad = offers
@@ -186,9 +186,9 @@ extension UntypedCache {
                 return 0
             }
             let progress = loads.progress(of: miss.key, guard: miss.guardStamp)
-            // A caller that would load the key itself, and is the first, does so at once.
+            // If the caller can load the key itself and no load is running, it loads immediately instead of taking the stale value.
             let isFirst = offers && progress == .none
-            // The load goes on when its readers have taken the expired value.
+            // Keep the load running even after all of its readers have returned with the stale value.
             miss.isKept = true
             switch ExpiredRead(progress, softTimeout: isFirst ? nil : options.softTimeout) {
             case .answer:
@@ -199,7 +199,7 @@ extension UntypedCache {
             case .wait(let time): patience = time
             }
         }
-        // Asked for when it is needed: what was removed meanwhile does not stand in.
+        // Look up the stale value only when it is needed, so that a value that was removed in the meantime is not served.
         let standIn: @Sendable () -> LoadResult? = {
             let recalled = self.recall(key, known: known)
             if case .value(let value) = recalled, !value.isStored { self.counters.add(.expiredHits) }
@@ -210,9 +210,10 @@ extension UntypedCache {
         return id
     }
 
+    /// Describes the load that resolves a miss at the owner.
     /// - Parameters:
-    ///   - known: the highest stamp that is known of the key.
-    ///   - replaced: what is held up to this stamp is loaded again; zero: what is held is good.
+    ///   - known: The latest stamp that the caller knows for the key.
+    ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     package func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
         let guardStamp = max(known, guardStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
         return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: guardStamp), guardStamp: guardStamp) {
@@ -225,15 +226,15 @@ extension UntypedCache {
         LoadKey(cache: index.value, bytes: key.bytes, placement: cluster.routing.digest, hash: key.hash)
     }
 
-    /// Whether a load can ask the data source: by a loader, or by a caller that waits for it.
+    /// Returns whether a load can reach the data source, through the cache's loader or through a waiting caller.
     func canLoad(_ lease: Stamp) -> Bool { loader != nil || loads.canLend(lease) }
 
-    /// Has the data source asked: by callers that would do that themselves, or else by the cache's loader.
+    /// Loads a key from the data source. Callers that can load it themselves are tried first, and then the cache's loader.
     /// - Parameters:
-    ///   - stamp: of what is stored; nil: the lease.
-    ///   - old: the value that is to be replaced; looked for if somebody wants to know it.
-    ///   - fill: stores what was brought, or that there is no value; false: it is for those who wait only.
-    /// - Returns: nil if the cache has no loader and no caller has loaded the key.
+    ///   - stamp: The stamp under which the result is stored. The default is `lease`.
+    ///   - old: Looks up the value that is being replaced. It is called only if that value is needed.
+    ///   - fill: Stores the loaded value or absence. It returns `false` if the result was not stored and only goes to the waiters.
+    /// - Returns: `nil` if the cache has no loader and no caller has loaded the key.
     package func askSource(
         _ key: HashedKey, lease: Stamp, storedAs stamp: Stamp? = nil, replacing old: () -> Found? = { nil }, fill: (Content) async -> Bool
     ) async -> LoadResult? {
@@ -248,7 +249,7 @@ extension UntypedCache {
             case .gone: break
             }
         }
-        // The time is over, nobody waits any more, or the peer stops: nobody has said that there is no value, and there is no reason to load.
+        // The load timed out, lost all its waiters, or the peer is stopping. Do not load, and do not report the key as absent.
         if Task.isCancelled { return .failed(CancellationError()) }
         guard let loader else { return nil }
         return await take(key, stamp ?? lease, recalls: recalls, since: began, fill: fill) {
@@ -256,10 +257,10 @@ extension UntypedCache {
         }
     }
 
-    /// Stores what a loader brings, as far as it may be stored.
+    /// Runs a load, and stores its result if it is eligible.
     /// - Parameters:
-    ///   - recalls: that there is no value may be remembered.
-    ///   - load: nil: too many loaders run.
+    ///   - recalls: Whether an absence may be cached.
+    ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     package func take(
         _ key: HashedKey, _ stamp: Stamp, recalls: Bool, since began: Int64, fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?

@@ -1,12 +1,11 @@
 /// Replicates an owner's writes.
 extension KeyOwner {
-    /// Those that hold a key besides this peer.
     package func otherHolders(_ hash: UInt64) -> [PeerID] {
         let routing = cluster.routing
         return cache.options.copies == 1 ? [] : routing.holders(hash, copies: cache.options.copies).filter { $0 != routing.me }
     }
 
-    /// Sends a write to the other holders without waiting.
+    /// Sends a write to the replicas without waiting for acknowledgements.
     package func send(_ content: Content, of key: HashedKey, stamp: Stamp, to holders: [PeerID]) {
         for holder in holders {
             let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: holder)
@@ -15,10 +14,10 @@ extension KeyOwner {
         }
     }
 
-    /// As ``send(_:of:stamp:to:)``, and notes for ``CopyTracker`` when the copies have been sent.
+    /// Like ``send(_:of:stamp:to:)``, but also reports to ``CopyTracker`` when the write has been sent.
     func sendCopies(_ content: Content, of key: HashedKey, _ stored: Stored, _ side: Int) {
         if content.large != nil {
-            // Small messages overtake the chunks of a large value, so its holders must say themselves that they have it.
+            // The tracker's check could overtake the chunks of a large value, so the replicas must acknowledge the write explicitly.
             let isStarted = cluster.tasks.start {
                 let patience = cluster.requestTimeout, others = stored.others
                 _ = await confirm(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: patience)
@@ -31,7 +30,7 @@ extension KeyOwner {
         cache.writes.copies.ended(side)
     }
 
-    /// Sends a write to the other holders and waits until `count` of them have it, or something newer. False: they did not say so in time.
+    /// Sends a write to the replicas, and waits until `count` of them have it or a newer entry. Returns `false` if too few do in time.
     func confirm(
         _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of holders: [PeerID], within patience: Duration
     ) async -> Bool {
@@ -44,7 +43,7 @@ extension KeyOwner {
                 confirmations.record(isConfirmed: isConfirmed)
                 if confirmations.isFinished { break }
             }
-            // The copies are on their way: only the waiting is cancelled.
+            // This cancels only the waiting. The writes are already in flight.
             group.cancelAll()
             return confirmations.isConfirmed
         }
@@ -54,7 +53,7 @@ extension KeyOwner {
         let response = await cluster.call(
             holder, cache.message(.replicate(stamp), key: key.bytes, content: content), patience: Patience(patience))
         switch response {
-        // The write was sent, and small messages keep their order. Chunks do not.
+        // A small write was sent in order, so the tracker's next check can verify it. That does not work for a chunked write.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             cache.writes.copies.sent(key.hash, to: holder)
         default:
@@ -67,8 +66,8 @@ extension KeyOwner {
         return false
     }
 
-    /// The time to live of a value has passed, so nobody keeps it: by the ticks of the stores, up to 64 ms early, and one more as the peers' clocks
-    /// differ a little.
+    /// Returns whether the value has expired, so that replicas need not keep it. Stores expire values up to one tick (64 ms) early, and
+    /// another tick is added to allow for clock skew between peers.
     private func isOver(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
         return Lifetime.expiry(of: stamp, ttl: ttl, afterlife: cache.afterlife, now: cluster.clock.tick().later(by: 1)) == nil

@@ -6,9 +6,9 @@ extension KeyOwner {
     static let maxForwardedReads = 256
     private static let forwardedReadTimeout = Patience(.milliseconds(250))
 
-    /// Reads a key at the member that its slot is being fetched from. This may be called on an event loop.
+    /// Reads a key from the member that its slot is being fetched from. This may be called on an event loop.
     ///
-    /// - Parameter completion: Gets `nil` if the read has to be retried, in which case the slot is fetched next. That includes a miss,
+    /// - Parameter completion: Receives `nil` if the read must be retried, in which case the slot is fetched next. A miss is also retried,
     ///   because a load needs the slot.
     func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (Found?) -> Void) {
         let replicator = cache.replicator

@@ -15,7 +15,7 @@ extension KeyOwner {
         request.callers.start(reply) {
             let turn = queues ? await cache.updateQueue.take(key.bytes, isWanted: wantsTurn) : 0
             guard var look = await look(at: key, turn: turn) else { return reply.send(cluster.notOwner) }
-            // The caller may have given up while others had their turns.
+            // Release the update lock if the caller timed out while waiting for it.
             if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.end(key.bytes, look.turn) }
             look.found = look.found?.withTags(if: reply.acceptsTags)
             reply.send(.look(look))
@@ -36,10 +36,10 @@ extension KeyOwner {
         }
     }
 
-    /// What a change of a key begins with. Loads nothing. Nil: this peer does not serve the key's slot.
-    /// - Parameter turn: the caller's, from the ``UpdateQueue``; 0: it has none. If the result is nil, the turn is ended.
+    /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot.
+    /// - Parameter turn: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
     package func look(at key: HashedKey, turn: UInt64 = 0) async -> Look? {
-        // Before anything is looked for: if it is still the same when the change is written, nothing was missed.
+        // Read the stamp before the value. If it is unchanged when the update is written, no other write came in between.
         let guardStamp = cache.guardStamp(key)
         if cache.replicator.admitRequest(for: key.hash, cluster.routing) {
             if let found = cache.held(key) {
@@ -55,7 +55,7 @@ extension KeyOwner {
         return nil
     }
 
-    /// The same value with what it keeps of the held one; nil: that is held no more.
+    /// Copies the attributes in `kept` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
     package func complete(_ content: Content, keeping kept: Change.Kept, of key: KeyView, seen: Stamp) -> Content? {
         guard !kept.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
         guard let info = cache.heldInfo(key), info.stamp == seen else { return nil }

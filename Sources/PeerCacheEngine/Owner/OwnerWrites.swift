@@ -1,6 +1,6 @@
 /// The write path at a key's owner: it stamps and stores the write, and then replicates it (`OwnerReplication.swift`).
 extension KeyOwner {
-    // MARK: Requests of other peers
+    // MARK: Requests from other peers
 
     func serveWrite(_ request: CacheRequest, begun: Stamp, fence: Stamp, keepsNear: Bool) {
         cache.writes.fence.raise(to: fence, cluster.clock)
@@ -38,19 +38,19 @@ extension KeyOwner {
 
     // MARK: Writes
 
-    /// What a write asks for.
+    /// The parameters of a write at the owner.
     package struct Write {
         package var content: Content
-        /// Milliseconds since 1970, until which the caller waits; nil: it is of this process. A later stamp would stand above what others have written
-        /// since: a peer that stood still finds such requests in its sockets when it goes on, and its successor has confirmed newer writes.
+        /// The remote caller's deadline in milliseconds since 1970, or `nil` for a local caller. The write is not stamped after it, because
+        /// a peer that resumes after a pause finds old requests that would overwrite writes acknowledged by its successor.
         package var limit: UInt64?
         /// When a remote caller began this attempt, if the ``WriteFence`` applies to it.
         var begun = Stamp.zero
-        /// What a change was decided on.
+        /// For an update, the state of the key from which the new value was computed.
         package var look: Look?
-        /// Only what is older than this is replaced, by the removal of that.
+        /// For a journal replay, the stamp of the journaled write. Only an entry that is older than this is removed.
         package var written: Stamp?
-        /// Another region has written the key, and tells the other regions itself.
+        /// Whether the write came from another region. That region notifies the remaining regions itself.
         package var isFromRegion = false
 
         package init(content: Content, limit: UInt64? = nil, begun: Stamp = .zero, look: Look? = nil, written: Stamp? = nil) {
@@ -59,12 +59,12 @@ extension KeyOwner {
     }
 
     package struct Stored {
-        /// What is left to do.
+        /// The next step, such as replicating the write or rejecting the request.
         package var step: OwnerWrite.Step
         package var stamp = Stamp.zero
         var others: [PeerID] = []
 
-        /// The answer to the caller.
+        /// The status to send to the caller.
         package var status: ResponseStatus {
             switch step {
             case .copy: .ok
@@ -76,12 +76,12 @@ extension KeyOwner {
         }
     }
 
-    /// Carries out a write, and waits for the copies as far as that is needed.
+    /// Performs a write, and waits for as many replica acknowledgements as it needs.
     /// - Parameter deadline: The deadline of a caller in this process.
     /// - Throws: `.indeterminate` if fewer than `ackedBy` peers have acknowledged it, or if the lease lapsed meanwhile.
     package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = cache.replicator.lease.generation
-        // A tracked write holds up the tracking of all others, so it is not tracked while it waits for a key lock or for the tier.
+        // A tracked write delays the replication progress of all others, so it is not tracked while it waits for a key lock or the tier.
         var side: Int?
         defer { if let side { cache.writes.copies.ended(side) } }
         let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn, until: deadline?.nanoseconds ?? .max) {
@@ -95,7 +95,7 @@ extension KeyOwner {
             let timeout = isRequired ? deadline?.remaining ?? cluster.requestTimeout : .milliseconds(250)
             let isConfirmed = await confirm(write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
             guard isConfirmed || !isRequired else { throw unconfirmed }
-            // This peer may have been cut off without knowing it yet, together with the replicas that have confirmed the write.
+            // Keep tracking the write, because this peer and the replicas that acknowledged it may be partitioned without knowing it yet.
             if !isConfirmed || count < stored.others.count {
                 if let side { cache.writes.copies.sends(side, key.hash, to: stored.others) }
                 if write.limit == nil { cache.writes.journal.note(key, of: cache, stored.stamp, at: cluster.me) }
@@ -114,10 +114,10 @@ extension KeyOwner {
         return stored
     }
 
-    /// Carries out a write of which the copies are only sent: ``CopyTracker`` knows when they have arrived. For event loops.
+    /// Performs a write without waiting for the replicas, so it can run on an event loop. ``CopyTracker`` verifies that it arrives.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
-        // Before the stamp is minted.
+        // Tracking must begin before the stamp is minted.
         let side = cache.writes.copies.began(), stored = store(write, to: key)
         if case .copy = stored.step, !stored.others.isEmpty {
             sendCopies(write.content, of: key, stored, side)
@@ -127,7 +127,7 @@ extension KeyOwner {
         return stored
     }
 
-    /// Applies a write to the own store. What is left to do is in the result.
+    /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
         defer { if let look = write.look { cache.updateQueue.end(key.bytes, look.turn) } }
         // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.

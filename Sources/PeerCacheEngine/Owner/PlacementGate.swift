@@ -1,8 +1,8 @@
 /// Keeps the keys of primary-backup caches from moving to another owner while they are locked.
 ///
-/// A new owner serves a slot only after the previous one has adopted the new placement. So a peer closes this gate before it adopts a
-/// placement: it grants no new lock, and waits until the granted ones have been released or have expired. The lease of a large
-/// transaction is long and all takeovers wait for the gate, so a closed gate expires locks early.
+/// A new owner serves a slot only after the previous one has adopted the new placement. A peer therefore closes this gate before it adopts
+/// a placement. It then grants no new locks, and waits until the existing ones are released or expire. A closed gate expires locks early,
+/// because a large transaction has a long lease and would otherwise delay all takeovers.
 package final class PlacementGate: Sendable {
     /// How long a closed gate waits for locks, in nanoseconds.
     package struct Timeouts {

@@ -1,19 +1,19 @@
-/// How a load ends for those who wait for it.
+/// The result that the waiters of a load receive.
 package enum LoadResult: Sendable {
     case value(LoadedValue)
-    /// The key has no value, or nobody can ask the data source.
+    /// The key has no value, or there is no loader that could fetch one.
     case absent
-    /// The waiter is to load the key with its own loader.
+    /// The waiter has been granted the lease, and must load the key with its own loader.
     case lease(LoadLease)
-    /// A caller has loaded a value that is too long to be passed on: who else wants it loads it again.
+    /// Another caller loaded a value that is too large to share, so the waiter must load the key again.
     case tooLong
-    /// A former holder of the key has not said what it has, and nobody can load instead: ask again.
+    /// This peer cannot tell whether another peer has the key, and there is no loader to fall back on. The caller should retry.
     case unsettled
-    /// `limits.loadsMax` loaders run, or too many callers wait for this one: try again when a load has ended.
+    /// `limits.loadsMax` loaders are running, or this load has too many waiters. The caller should retry after a load finishes.
     case refused
     case failed(any Error)
 
-    /// Something that is held may stand in for it.
+    /// Whether the load produced no usable result, in which case a stale value may be served instead.
     package var hasFailed: Bool {
         switch self {
         case .value, .absent, .lease, .tooLong: false
@@ -22,15 +22,15 @@ package enum LoadResult: Sendable {
     }
 }
 
-/// A loaded value in both forms, so that callers in this process need no decoding.
+/// A loaded value in both encoded and decoded form, so that local callers do not have to decode it.
 package struct LoadedValue: Sendable {
     package var bytes: ByteBuffer
-    /// The boxed value, when it was loaded just now.
+    /// The boxed, decoded value, if a local loader has just produced it.
     package var object: (any AnyObject & Sendable)?
     package var stamp: Stamp
-    /// Left of its time to live; nil: it does not expire.
+    /// The remaining TTL, or `nil` if the value does not expire.
     package var ttlMilliseconds: UInt64?
-    /// Whether the store kept it: only then may copies and near copies exist.
+    /// Whether the value was stored. If not, it must not be replicated or put in a near cache.
     package var isStored: Bool
     package var tags = ValueTags.empty
 }
@@ -49,22 +49,22 @@ extension Found {
     }
 }
 
-/// Runs what the pure ``LoadCoalescer`` says: one load for each key, waiters, deadlines, and the lease to load of callers with a loader of their own.
+/// Shares one load per key among all waiters by driving the pure ``LoadCoalescer``. It also handles timeouts and load leases.
 package final class SingleFlight: Sendable {
     package typealias Waiter = @Sendable (LoadResult) -> Void
 
-    /// A key that is to be loaded: nobody holds it, or what is held is to be replaced.
+    /// Describes the load of a key that is missing or needs to be refreshed.
     package struct Miss: Sendable {
         package let key: LoadKey
-        /// Of the load, if one starts.
+        /// The lease to use if a new load starts.
         package let lease: Stamp
-        /// A load that began before this stamp brings something outdated.
+        /// A load that began at or before this stamp may return an outdated value, so it is not shared.
         package let guardStamp: Stamp
-        /// The load goes on when nobody waits any more.
+        /// Whether the load continues after all of its waiters have left.
         var isKept = false
-        /// The waiter would load the key itself.
+        /// Whether the waiter can load the key itself.
         var canLoad = false
-        /// Finds the value, or has it loaded, and stores it.
+        /// Finds or loads the value, and stores it.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
         /// Returns another load for the waiter if the result of this one is too old for it.
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
@@ -72,12 +72,12 @@ package final class SingleFlight: Sendable {
 
     private struct Waiting {
         let waiter: Waiter
-        /// Ends its patience.
+        /// The ID of the task that enforces the waiter's soft timeout.
         var timer: UInt64?
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
         var isKept = false, canLoad = false
     }
-    /// A load that waits for a caller who holds its lease.
+    /// A load that is suspended until the caller that holds its lease reports a result.
     private struct Lent {
         let old: Found?
         let load: CheckedContinuation<LoadLease.End?, Never>
@@ -87,7 +87,7 @@ package final class SingleFlight: Sendable {
         var waiting: [WaiterID: Waiting] = [:]
         var lent: [Stamp: Lent] = [:]
         var tasks: [Stamp: UInt64] = [:]
-        /// Rises from one flight of a cache to the next: a lease may be ended after its cache was registered anew.
+        /// The last waiter ID. It starts from the clock so that IDs are not reused, because a lease can outlive its cache's registration.
         var last = WaiterID(ClusterClock.monotonicNanoseconds)
         var isStopped = false
 
@@ -101,12 +101,12 @@ package final class SingleFlight: Sendable {
     private let cache: String
     private let timeout: Duration
     private let keysAreSecret = Atomic(false)
-    /// Run loads, and wait for them.
+    /// The tasks that run loads, and those that run soft timeouts.
     private let tasks: TaskOwner, timers: TaskOwner
     private let clock: ClusterClock
     private let counters: StripedCounters<CacheCounter>
 
-    /// - Parameter cache: its name, for errors.
+    /// - Parameter cache: The cache's name, for error messages.
     init(
         cache: String, timeout: Duration, loadsMax: Int, loaders: TaskOwner, timers: TaskOwner, clock: ClusterClock,
         counters: StripedCounters<CacheCounter>
@@ -122,7 +122,7 @@ package final class SingleFlight: Sendable {
     // MARK: Waiters
 
     /// Joins the running load of a key or starts one. `waiter` is called once, on any thread, possibly before this returns.
-    /// - Returns: to give up with.
+    /// - Returns: The ID with which the wait can be abandoned.
     @discardableResult
     func join(_ miss: Miss, waiter: @escaping Waiter) -> WaiterID {
         let now = clock.nowForLoads()
@@ -143,13 +143,13 @@ package final class SingleFlight: Sendable {
             waiter(.failed(Self.stopped))
             return 0
         }
-        // Nothing to start: another's load is shared.
+        // If there are no effects, the waiter has joined a running load.
         if effects.isEmpty { counters.add(.coalescedWaits) }
         perform(effects, load: miss.load)
         return id
     }
 
-    /// Loads a key of which something is held: nobody has to wait for that.
+    /// Reloads a stored key in the background, without a waiter.
     package func refresh(_ miss: Miss) {
         if state.withLock({ $0.isStopped }) { return }
         handle(.refresh(miss.key, lease: miss.lease, guard: miss.guardStamp), load: miss.load)
@@ -160,11 +160,11 @@ package final class SingleFlight: Sendable {
         return state.withLock { $0.coalescer.progress(of: key, guard: guardStamp, now: now) }
     }
 
-    /// As ``join(_:waiter:)``, suspending.
+    /// An asynchronous version of ``join(_:waiter:)``.
     package func load(_ miss: Miss) async -> LoadResult { await wait { join(miss, waiter: $0) } }
 
-    /// Suspends until the waiter that `join` gets is called. Cancelling the task leaves the load to the others.
-    /// - Parameter join: returns what to give up with.
+    /// Suspends until the waiter passed to `join` is called. If the task is cancelled, the load continues for the other waiters.
+    /// - Parameter join: Registers the waiter and returns its ID.
     package func wait(_ join: (@escaping Waiter) -> WaiterID) async -> LoadResult {
         let ticket = Lock<(id: WaiterID?, isCancelled: Bool)>((nil, false))
         return await withTaskCancellationHandler {
@@ -185,8 +185,8 @@ package final class SingleFlight: Sendable {
         }
     }
 
-    /// The waiter gives up, and gets a `CancellationError` unless it has been answered.
-    /// - Parameter isHolder: if it has got the lease, it gives that back.
+    /// Removes a waiter, which receives a `CancellationError` unless it already has a result.
+    /// - Parameter isHolder: Whether to also release the lease if the waiter has been granted it.
     func abandon(_ id: WaiterID, isHolder: Bool = true) { leave(id, with: .failed(CancellationError()), isHolder: isHolder) }
 
     private func leave(_ id: WaiterID, with result: LoadResult, isHolder: Bool) {
@@ -201,14 +201,14 @@ package final class SingleFlight: Sendable {
         perform(effects)
     }
 
-    /// Gives a waiter something else when the load takes longer than its patience. The load goes on if it is kept.
-    /// - Parameter standIn: nil: there is nothing any more, so the load is waited for.
+    /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `isKept` is set.
+    /// - Parameter standIn: Returns the fallback result, or `nil` if there no longer is one, in which case the waiter keeps waiting.
     package func limit(_ id: WaiterID, to patience: Duration, else standIn: @escaping @Sendable () -> LoadResult?) {
         let end = { @Sendable [self] in
             guard state.withLock({ $0.waiting[id] != nil }), let result = standIn() else { return }
             leave(id, with: result, isHolder: false)
         }
-        // No task can be started: too many wait already.
+        // If too many tasks are running to start a timer, time out immediately.
         guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: patience)) != nil { end() } }) else { return end() }
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
@@ -219,14 +219,14 @@ package final class SingleFlight: Sendable {
 
     // MARK: Leases
 
-    /// Whether a waiter of the load would load the key itself.
+    /// Returns whether one of the load's waiters can load the key itself.
     func canLend(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canLend(lease) } }
 
-    /// Lends the lease of a load to waiters that can load the key, to one after another.
+    /// Offers a load's lease, one at a time, to the waiters that can load the key.
     /// - Parameters:
-    ///   - old: the value that is to be replaced.
-    ///   - hasLoader: if none of them loads it, a loader does.
-    /// - Returns: what one of them brought; nil: none can load, or all that could have gone.
+    ///   - old: The value that the load will replace.
+    ///   - hasLoader: Whether the cache's loader takes over if no waiter loads the key.
+    /// - Returns: The outcome that a waiter reported, or `nil` if no waiter that can load the key remains.
     func lend(_ lease: Stamp, replacing old: Found?, hasLoader: Bool) async -> LoadLease.End? {
         await withTaskCancellationHandler {
             await withCheckedContinuation { load in
@@ -243,14 +243,14 @@ package final class SingleFlight: Sendable {
 
     private func takeBack(_ lease: Stamp) { state.withLock { $0.lent.removeValue(forKey: lease) }?.load.resume(returning: nil) }
 
-    /// Who held a lease has loaded the key.
-    /// - Parameter waiter: gets what came of the load.
-    /// - Returns: false: another one has done so before, or the time was over. The waiter is not called then.
+    /// Resumes a load with the outcome that the holder of its lease has reported.
+    /// - Parameter waiter: Receives the final result of the load.
+    /// - Returns: `false` if another holder reported first or the load has timed out. In that case, `waiter` is not called.
     func deliver(_ end: LoadLease.End, by holder: WaiterID, waiter: Waiter?) -> Bool {
         let now = clock.nowForLoads()
         let load = state.withLock { state -> CheckedContinuation<LoadLease.End?, Never>? in
             guard let lease = state.coalescer.lease(of: holder), let lent = state.lent.removeValue(forKey: lease) else { return nil }
-            var effects: [LoadCoalescer.Effect] = []  // none
+            var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
             state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
             return lent.load
         }
@@ -258,12 +258,12 @@ package final class SingleFlight: Sendable {
         return load != nil
     }
 
-    // MARK: Time
+    // MARK: Timeouts
 
     /// Fails loads that take too long. Called every 100 ms.
     package func tick() { handle(.tick) }
 
-    /// Fails everybody who waits, and whoever comes later: from now on nobody calls ``tick()``.
+    /// Fails all current and future waiters, because ``tick()`` will no longer be called to time them out.
     package func stop() {
         let (waiting, lent) = state.withLock { state in
             state.isStopped = true
@@ -294,7 +294,7 @@ package final class SingleFlight: Sendable {
         for effect in effects {
             switch effect {
             case .startLoader(_, let lease): if let load { start(lease, load) }
-            case .resume: break  // only in answer to `.finished`, below
+            case .resume: break  // This occurs only in response to `.finished`, which is handled below.
             case .lend(let waiter, let lease):
                 let old = state.withLock { $0.lent[lease]?.old }
                 answer([waiter], .lease(LoadLease(lender: .here, number: waiter, old: old)))
@@ -313,7 +313,7 @@ package final class SingleFlight: Sendable {
     }
 
     private func start(_ lease: Stamp, _ load: @escaping @Sendable (Stamp) async -> LoadResult) {
-        // Under the lock, so that the task cannot end before it is in the table: ending takes the lock.
+        // Start the task under the lock. Finishing also takes the lock, so the task cannot finish before it is in the table.
         let isStarted = state.withLock { state in
             state.tasks[lease] = tasks.start {
                 var result = await load(lease)
@@ -327,7 +327,7 @@ package final class SingleFlight: Sendable {
 
     private func finished(_ lease: Stamp, _ result: LoadResult) {
         var effects: [LoadCoalescer.Effect] = []
-        // That too many loads run, or a former holder is silent, says nothing of the key's loader.
+        // `refused` and `unsettled` do not count as failures, because they say nothing about the key's loader.
         let hasFailed = if case .failed = result { true } else { false }
         let isVoid = if case .value(let loaded) = result { !loaded.isStored } else { false }
         state.withLock { state in

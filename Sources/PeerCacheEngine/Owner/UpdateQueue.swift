@@ -1,15 +1,15 @@
-/// Orders the callers that compete for a key at its owner, first come, first served. A caller holds one of two things:
+/// Queues the callers that compete for a key at its owner, in FIFO order. A caller holds one of two kinds of lock:
 ///
-/// * A *turn* makes updates fair. An update is computed at its caller, so the caller nearest to the owner would win every conflict. A caller
-///   that has lost one asks for a turn, and other updates then wait for it. Plain reads and writes ignore turns.
-/// * A ``KeyLock`` belongs to a transaction. It also holds back plain writes and, unless it is read-only, reads.
+/// * An *update lock* (`turn`) makes updates fair. Updates are computed at the caller, so the caller nearest to the owner would win every
+///   conflict. A caller that loses one requests this lock, and other updates then wait for it. Plain reads and writes ignore it.
+/// * A ``KeyLock`` belongs to a transaction. It also blocks plain writes and, unless it is read-only, reads.
 ///
 /// While nothing is queued, each check costs one atomic load.
 package final class UpdateQueue: Sendable {
     private struct Holder {
-        /// The number of the turn, or the token of the lock.
+        /// The number of the update lock, or the token of the key lock.
         let turn: UInt64
-        /// Nil for a turn.
+        /// The key lock, or `nil` for an update lock.
         let lock: KeyLock?
     }
     private struct Waiter {
@@ -38,10 +38,10 @@ package final class UpdateQueue: Sendable {
     private let state = Lock(State())
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
-    /// An unused turn ends at the first tick after this time, because its caller may be gone.
+    /// An unused update lock expires at the first tick after this time, because its caller may be gone.
     private static let turnNanosecondsMax: Int64 = 100_000_000
 
-    /// Whether no key has a turn or a lock.
+    /// Whether no key has a lock of either kind.
     package var isIdle: Bool { queueCount.load(ordering: .relaxed) == 0 }
 
     package var hasLocks: Bool { lockCount.load(ordering: .relaxed) > 0 }
@@ -54,22 +54,22 @@ package final class UpdateQueue: Sendable {
         state.withLock { $0.queues.compactMap { key, queue in queue.holder.lock.map { (key: key, token: $0.token) } } }
     }
 
-    /// Whether the key has neither a turn nor a lock.
+    /// Returns whether the key has no lock of either kind.
     package func isFree(_ key: [UInt8]) -> Bool { isIdle || state.withLock { $0.queues[key] == nil } }
 
-    // MARK: Turns
+    // MARK: Update locks
 
-    /// Waits while another caller has the key's turn or lock.
+    /// Acquires the key's update lock, waiting while another caller holds a lock of either kind.
     /// - Parameters:
-    ///   - isWanted: whether to take a turn even if the key has no queue yet.
-    ///   - deadline: the monotonic time at which to stop waiting.
-    /// - Returns: the turn, which the caller must end, or 0 if it needs none or the deadline has passed.
+    ///   - isWanted: Whether to acquire the lock even if the key is uncontended.
+    ///   - deadline: The monotonic time at which to stop waiting.
+    /// - Returns: The lock's number, which the caller must pass to `end`, or 0 if no lock is needed or the deadline has passed.
     package func take(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
         if isIdle, !isWanted { return 0 }
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
-    /// Passes the key to the next waiter. If the turn or lock is still waiting, it leaves the queue. If it has ended, nothing happens.
+    /// Releases a lock and grants the key to the next waiter. A request that is still waiting is dequeued, and a released lock is ignored.
     package func end(_ key: [UInt8], _ turn: UInt64) {
         guard turn != 0 else { return }
         var abandoned: Waiter?
@@ -91,7 +91,7 @@ package final class UpdateQueue: Sendable {
         if let next { next.continuation.resume(returning: next.holder.turn) }
     }
 
-    // MARK: Locks
+    // MARK: Key locks
 
     /// Waits for the key's lock, which ``end(_:_:)`` releases. Returns false if the lock's deadline passes first.
     package func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool {
@@ -115,7 +115,7 @@ package final class UpdateQueue: Sendable {
 
     func isLocked(_ key: [UInt8], by turn: UInt64?) -> Bool { turn != nil && lock(of: key)?.token == turn }
 
-    /// Whether a transaction other than that of `turn` has locked the key.
+    /// Returns whether the key is locked by a transaction whose token is not `turn`.
     func blocksWrite(of key: [UInt8], turn: UInt64?) -> Bool { lock(of: key).map { $0.token != turn } ?? false }
 
     /// Whether a transaction that may write the key has locked it.
@@ -138,7 +138,7 @@ package final class UpdateQueue: Sendable {
 
     // MARK: Timeouts
 
-    /// Ends unused turns, expired locks and waits that have timed out. Called every 100 ms.
+    /// Expires unused update locks, overdue key locks, and waits that have timed out. Called every 100 ms.
     package func tick() {
         if isIdle { return }
         let now = ClusterClock.monotonicNanoseconds
@@ -157,7 +157,7 @@ package final class UpdateQueue: Sendable {
         }
     }
 
-    /// Wakes all waiters without a turn or a lock.
+    /// Resumes all waiters without granting them a lock.
     package func stop() {
         let waiting = update { state in
             defer { state = State(isStopped: true) }
@@ -209,10 +209,10 @@ package final class UpdateQueue: Sendable {
 package struct KeyLock: Sendable {
     /// How long a lock outlives its ``deadline``. The transaction computes and writes its result in this time.
     package static let graceNanoseconds: Int64 = 2_000_000_000
-    /// A peer reports that the deadline has passed within a tick, and the caller waits this much longer for that report.
+    /// How much longer than the deadline a caller waits for the response. A peer takes up to one tick to report the timeout.
     package static let replyNanoseconds: Int64 = 500_000_000
 
-    /// Identifies the transaction. Its writes carry the token as their turn.
+    /// Identifies the transaction. Its writes carry the token in their `turn` field.
     package let token: UInt64
     package let isReadOnly: Bool
     /// The monotonic time at which the transaction stops waiting for locks.
@@ -220,7 +220,7 @@ package struct KeyLock: Sendable {
     /// The connection to the caller, or nil if the caller is in this process.
     package var connection: PeerConnection?
 
-    /// Returns a random token. Its top bit is set, so it differs from the number of every turn.
+    /// Returns a random token. Its top bit is set, so it cannot equal the number of an update lock.
     package static func makeToken() -> UInt64 { .random(in: 1 << 63...UInt64.max) }
 
     package func hasExpired(at now: Int64) -> Bool { now - deadline > Self.graceNanoseconds || connection?.takesCalls == false }

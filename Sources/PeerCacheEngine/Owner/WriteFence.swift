@@ -16,7 +16,7 @@ final class WriteFence: Sendable {
 
     // MARK: At the caller
 
-    /// Sends one attempt of a write, and remembers it if it is going to be repeated although it may still arrive.
+    /// Sends one attempt of a write. If there is no response, the attempt is recorded so that its retry can fence it.
     ///
     /// - Parameter send: Receives the times that the request has to carry.
     func attempt(at clock: ClusterClock, _ send: (_ begun: Stamp, _ fence: Stamp) async -> Response) async -> Response {

@@ -11,7 +11,7 @@ package final class LeaseKeeper: Sendable {
     let duration: Duration
     private let writeDuration: Duration
     private let isolationTimeout: Duration
-    /// In monotonic milliseconds.
+    /// The end of the lease for reads and for writes, in monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)
     private let writableUntil = Atomic<UInt64>(0)
     private let publishedGeneration = Atomic<UInt64>(0)
@@ -29,7 +29,7 @@ package final class LeaseKeeper: Sendable {
         state = Lock(State(lease: lease))
     }
 
-    /// Whether this peer may use its copies. The clock is read here, so the answer is right even just after a pause.
+    /// Whether this peer holds its lease and may serve its data. This reads the clock, so it is correct even right after a pause.
     package var isHeld: Bool { ClusterClock.coarseMilliseconds < validUntil.load(ordering: .acquiring) }
 
     /// Whether the lease has been renewed recently enough for a write.
@@ -47,7 +47,7 @@ package final class LeaseKeeper: Sendable {
         return ClusterClock.monotonicNanoseconds - connection.heardNanoseconds > duration.nanosecondsSaturating / 2
     }
 
-    /// For a peer without a network, whose lease never lapses.
+    /// Makes the lease permanent, for a peer that runs without a network.
     package func holdForever() {
         state.withLock { state in
             state.isPermanent = true

@@ -1,11 +1,11 @@
-/// Turns member lists into placements and keeps the store's slots in step: off the hot path, one at a time.
+/// Builds a placement from each new member list, and passes it to the other components. Updates run one at a time, off the hot path.
 package final class PlacementUpdater: Sendable {
     /// The most replicas that an entry can have, including the owner's.
     package static let copiesMax = 7
     /// A peer without primary-backup caches holds slots as if it had one with this many copies, because other peers may introduce theirs.
     package static let defaultCopies = 2
 
-    /// Serialises updates.
+    /// Serializes updates.
     private let lock = Lock(())
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -30,13 +30,13 @@ package final class PlacementUpdater: Sendable {
         return try? Placement.build(members: members, digest: view.digest, ranks: Self.copiesMax)
     }
 
-    /// Builds the placement of a member list, adopts what is gained, and only then lets reads see it.
-    /// - Returns: whether keys have other owners now.
+    /// Builds the placement for a member list, and passes it to the replicator before publishing it to requests.
+    /// - Returns: Whether the placement has changed.
     @discardableResult
     package func update(view: MembershipView) -> Bool {
         lock.withLock { _ in
             let before = cluster.routing
-            guard before.view.map({ $0.version < view.version }) ?? true else { return false }  // an older one may come late
+            guard before.view.map({ $0.version < view.version }) ?? true else { return false }  // Ignore an older list that arrives late.
             cluster.directory.follow(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
             let hasChanged = before.view?.digest != view.digest
             guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
@@ -47,10 +47,10 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    /// A new cache may want copies at ranks that none wanted before.
-    /// - Parameter isStrict: it is one that needs voters. All of them stop voting for a moment, which others are spared.
+    /// Reapplies the placement after a cache was registered, because that cache may need more replicas than the existing ones.
+    /// - Parameter isStrict: Whether the cache is strict. Only then are the voters updated, which briefly stops them from voting.
     package func cachesChanged(isStrict: Bool) {
-        // A peer that does not listen yet places all caches when it starts to.
+        // A peer that is not listening yet will place all of its caches when it starts.
         guard cluster.life.transport != nil else { return }
         lock.withLock { _ in publish(cluster.routing, isNew: true, isForVoters: isStrict) }
     }
@@ -58,13 +58,14 @@ package final class PlacementUpdater: Sendable {
     private func publish(_ routing: Routing, isNew: Bool, isForVoters: Bool = true) {
         let isChange = isNew && !cluster.isObserver
         let effects = isChange ? replicator.decide(input(routing)) : []
-        // Under the former placement nobody votes any more when the new one is seen.
+        // Voting under the old placement must stop before the new one becomes visible.
         if isChange, isForVoters { plugins.send(.willPlace(routing)) }
         let old = cluster.routing.placement, new = routing.placement
         let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
         cluster.table.publish(routing)
 
-        // Their new owners do not know who has copies. After publishing: what is asked from now on is asked of them.
+        // The new owners of moved slots do not know about this peer's near-cache entries. Invalidate them after publishing, because only
+        // then do new reads go to the new owners.
         coherence.near.suspect(moved)
         plugins.send(.didPlace(routing, before: old, moved: moved))
         replicator.send(effects)
@@ -80,7 +81,7 @@ package final class PlacementUpdater: Sendable {
         return .placement(routing.placement, present: routing.present, copies: copies.sorted(), voters: voters)
     }
 
-    /// Others have owned this peer's slots meanwhile: what it holds may be outdated.
+    /// Marks local data as stale after this peer was declared dead, because other peers have owned its slots in the meantime.
     package func returned() {
         replicator.handle(.returned)
         writes.journal.tick(wasDeclaredDead: true)
@@ -88,7 +89,7 @@ package final class PlacementUpdater: Sendable {
         coherence.changedEverything()
     }
 
-    /// Continues under a new id, as a peer that owns nothing and knows no other.
+    /// Restarts under a new ID, with no slots and no known members.
     package func startOver(as me: PeerID) {
         lock.withLock { _ in
             cluster.table.publish(Routing(placement: .empty, me: me, view: nil))
@@ -115,8 +116,8 @@ package final class PlacementUpdater: Sendable {
                 update(view: view)
                 continue
             }
-            // In a large cluster a placement takes long to build, and a rolling deploy changes the list all the time: at most a tenth of a
-            // core for it. But keys that move wait until their peers agree, so not later than that.
+            // A large placement is expensive to build, and a rolling deploy changes the list constantly. Pause to use at most a tenth of a
+            // core, but for no more than 100 ms, because requests for moved keys wait until the peers agree.
             var took: Int64 = 0
             await writes.gate.pass {
                 let began = ClusterClock.monotonicNanoseconds
@@ -126,8 +127,8 @@ package final class PlacementUpdater: Sendable {
         }
     }
 
-    /// Opens the caches when other peers have been found and placed, or looked for; those of an observer while it knows a peer that holds slots.
-    /// Until cancelled.
+    /// Lets operations proceed once discovery has finished and all discovered peers are placed. For an observer, this runs until it is
+    /// cancelled, and lets operations proceed whenever a peer that holds slots is known.
     package func followSearch(_ transport: PeerTransport) async {
         guard cluster.isObserver else {
             let isFound = await cluster.changes.wait {

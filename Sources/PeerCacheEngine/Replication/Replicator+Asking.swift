@@ -1,10 +1,10 @@
-/// What the ``ReplicaMachine`` asks other peers, and what is done with their answers.
+/// Sends the requests of the ``ReplicaMachine`` to other peers, and applies their responses.
 extension Replicator {
     package static let questionPatience = Patience(.seconds(2))
-    /// A takeover cannot go on without its reports and pages, nor a voter without its seals. If they timed out as soon, an overloaded
-    /// member would spend all its time on answers that nobody waits for any more.
+    /// The timeout for slot reports, transfer batches and seals, which takeovers and voters cannot proceed without. With a shorter one, an
+    /// overloaded member would spend all its time on requests that have already timed out.
     package static let transferPatience = Patience(.seconds(10))
-    /// Attempts to get a value that is too long for a page.
+    /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
 
     package func ask(_ question: ReplicaMachine.Question, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Answer {
@@ -25,7 +25,7 @@ extension Replicator {
         }
     }
 
-    /// Another peer tells of a `removeAll` that this one may have missed.
+    /// Applies a `removeAll` that another peer has reported, in case this peer missed it.
     package func clear(_ cacheName: UnsafeRawBufferPointer, upTo floor: Stamp) {
         if cluster.clock.accepts(floor), let cache = caches[cacheName] { cache.clearHere(upTo: floor) }
     }
@@ -50,10 +50,10 @@ extension Replicator {
         if case .refused(.notHolder) = response { return .notHeld }
         if case .notOwner = response { return .disagrees }
         guard case .body(let page) = response else { return .none }
-        // The page is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
+        // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: PageMode] = [:]
         let applied = state.withLock { state -> PageResult? in
-            // The routing table tells which caches this peer holds, and is published just after the machine has moved.
+            // The routing table determines which caches this peer replicates, and it is published slightly after the machine's update.
             guard cluster.routing.digest == placement else { return nil }
             modes = state.machine.pageModes(of: call)
             return page.withUnsafeReadableBytes { slotExchange.apply($0, asked: pull, modes: modes) }
@@ -65,7 +65,7 @@ extension Replicator {
         return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
     }
 
-    /// Fetches the values that were too large for a page, and then raises the watermarks of their buckets.
+    /// Fetches the values that were too large for a transfer batch, and then raises the watermarks of their buckets.
     package func finish(_ page: PageResult, from other: PeerID) async -> (PageResult, isComplete: Bool) {
         var result = page, isComplete = true
         cluster.counters.add(.bytesPulled, UInt64(result.bytes))
@@ -76,14 +76,14 @@ extension Replicator {
         return (result, isComplete)
     }
 
-    /// Fetches a value that was too long for a page. If that fails, an older value that is stored here is dropped, as it has been replaced.
-    /// - Returns: The number of bytes fetched, or `nil` if the other peer did not answer.
+    /// Fetches a value that was too large for a transfer batch. If that fails, any older local value is dropped because it is outdated.
+    /// - Returns: The number of bytes fetched, or `nil` if the other peer did not respond.
     private func fetch(_ deferred: PageResult.Deferred, from other: PeerID) async -> Int? {
         let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
         guard let cache = caches.byIndex[key.cache] else { return 0 }
         let wanted = cache.key(key.bytes), hash = wanted.hash
         var fetched = UntypedCache.Fetched.unknown
-        // Many long values can take longer than one answer may.
+        // Retry, because a request can time out behind many other large values.
         for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
             fetched = await cache.fetch(wanted, from: other, patience: Self.questionPatience, orExpired: true)
             guard case .unknown = fetched else { break }
@@ -94,7 +94,7 @@ extension Replicator {
             cache.takeIn(found, as: wanted, ttl: ttl)
             return found.bytes.readableBytes
         }
-        // Whatever still arrives for this key is older, unless the other has not answered: then the value itself may come in another way.
+        // Reject late writes up to this stamp. If the peer did not respond, stop just below it, so that the value can still arrive.
         let floor = if case .unknown = fetched { stamp.predecessor } else { stamp }
         store.raiseFloor(for: cache.id(hash), to: floor)
         key.bytes.withUnsafeBytes { bytes in
@@ -124,7 +124,7 @@ extension Replicator {
     private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Answer {
         guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
         if summaries.isEmpty { return .differ([]) }
-        // On a connection that takes no bytes these requests would fill the queue, and leave no room for the application's calls.
+        // On a stalled connection, these requests would fill the queue and leave no room for the application's calls.
         guard let connection = cluster.directory.connection(to: other), !connection.isStalled else { return .none }
         let message = Message(.compare, body: PageWriter.compare(summaries))
         guard case .body(let body) = await cluster.call(other, message, patience: Self.questionPatience),
@@ -161,7 +161,7 @@ extension Replicator {
 }
 
 extension Content {
-    /// Copies a stored entry. `bytes` has its tags and its value.
+    /// Copies a stored entry. `bytes` contains its tags followed by its value.
     fileprivate init(_ info: EntryInfo, _ bytes: UnsafeRawBufferPointer) {
         let ttl = info.ttlMilliseconds.map(Duration.init(milliseconds:))
         if info.isAbsence {

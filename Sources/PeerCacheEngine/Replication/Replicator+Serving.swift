@@ -1,4 +1,4 @@
-/// Answers the requests of other peers' replicators, in tasks, because the machine's lock can be held for long and event loops must not wait.
+/// Serves replication requests from other peers. They run in tasks, because waiting for the machine's lock could stall an event loop.
 extension Replicator {
     func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
         let reply = message.reply, asker = reply.connection.peer
@@ -9,7 +9,7 @@ extension Replicator {
         do throws(WireError) {
             switch message.request {
             case .claim(let placement):
-                // A claim is answered only under the same placement. From then on, this peer accepts no writes for the slots that it has lost.
+                // Report only under the same placement, which guarantees that this peer accepts no more writes for the slots it has lost.
                 let (slots, isMissed) = try PageReader.claim(message.body), deadline = message.deadline
                 answerLater { [self] in
                     guard cluster.routing.digest == placement else { return nil }
@@ -24,7 +24,7 @@ extension Replicator {
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PageReader.pull(message.body)
                 guard isTakeover else { return send(pull, reply, withExpired: withExpired) }
-                // The store may have a slot only for strict caches. A batch of it would look as if the other caches were empty.
+                // Check with the machine, because a slot that is stored only for strict caches would make the other caches look empty.
                 callers.beside(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
                         state.withLock { $0.machine.sendablePart(of: pull, to: asker, placement: placement) }
@@ -38,7 +38,7 @@ extension Replicator {
         } catch { reply.refuse(.malformed) }
     }
 
-    /// - Parameter isGood: Called after the batch has been read. If it returns false, the other peer has to ask again.
+    /// - Parameter isGood: Called after the batch has been read. If it returns `false`, the other peer must retry.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isGood: () -> Bool = { true }) {
         guard let page = slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.refuse(.notHolder) }
         reply.send(isGood() ? .body(ByteBuffer(bytes: page)) : .refused(.overloaded))

@@ -23,7 +23,7 @@ package final class Replicator: Sendable {
     private let inbox = Lock(Inbox())
     /// The ``SlotAvailability`` of each slot.
     private let availabilities = SlotBytes(SlotAvailability.owner.rawValue)
-    /// One for each slot that the ``ReplicaMachine`` has a copy of. The store may hold other slots for strict caches.
+    /// A flag for each slot that is 1 if the ``ReplicaMachine`` has a copy of it. The store may hold other slots for strict caches.
     private let held = SlotBytes(0)
 
     let recentReads = RecentReads()
@@ -42,7 +42,7 @@ package final class Replicator: Sendable {
         lease.onChange.withLock { $0 = { [weak self] in self?.wake() } }
     }
 
-    /// Takes no lock. Requests also need the lease, so they use ``isServing(_:)`` instead.
+    /// Returns the slot's availability without taking a lock. Requests also need the lease, so they use ``isServing(_:)`` instead.
     package func availability(of slot: Slot) -> SlotAvailability { SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable }
 
     /// Whether the primary-backup caches have a copy of the slot. Takes no lock.
@@ -58,7 +58,7 @@ package final class Replicator: Sendable {
         }
     }
 
-    /// Whether a replica has missed a write and has not been told yet.
+    /// Whether a replica has missed a write and has not been notified yet.
     var hasUnreportedMisses: Bool {
         state.withLock { state in
             markMisses(&state)
@@ -66,7 +66,7 @@ package final class Replicator: Sendable {
         }
     }
 
-    /// Whether other peers still need something from this one. A leaving peer asks after every change, so it stops at the first such slot.
+    /// Whether other peers still need data or notifications from this one. A leaving peer checks this often, so the scan exits early.
     package var isNeededByOthers: Bool { hasUnreportedMisses || state.withLock { $0.machine.hasOwedSlots } }
 
     // MARK: Inputs from event loops
@@ -111,9 +111,9 @@ package final class Replicator: Sendable {
         return effects
     }
 
-    /// Answers a report request.
+    /// Produces the response to another peer's request for a slot report.
     ///
-    /// - Parameter deadline: The monotonic time in nanoseconds at which the asker gives up.
+    /// - Parameter deadline: The monotonic time in nanoseconds at which the requester gives up.
     /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
     ///   time for the current ones.
     package func answer(to slots: SlotSet, of asker: PeerID, placement: UInt64, until deadline: Int64) -> ClaimAnswer? {
@@ -130,7 +130,6 @@ package final class Replicator: Sendable {
         }
     }
 
-    /// Ticks until the task is cancelled.
     package func run() async {
         while !Task.isCancelled {
             tick()
@@ -228,7 +227,7 @@ package final class Replicator: Sendable {
         return admission == .admitted
     }
 
-    /// Tells the replicas which keys have been read. A notice that cannot be sent is dropped, because a key in constant use is in the next.
+    /// Reports recently read keys to the replicas. A notice that cannot be sent is dropped, because busy keys appear in the next one too.
     func sendRecentReads() {
         let routing = cluster.routing, caches = caches.byIndex
         for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.options.copies ?? 1 }) {
@@ -239,8 +238,8 @@ package final class Replicator: Sendable {
     }
 }
 
-/// A byte for each slot, read without a lock.
-package final class SlotBytes: @unchecked Sendable {  // unchecked: the pointer never changes, and what it leads to is atomic
+/// A table of one atomic byte per slot, for state that requests read without a lock.
+package final class SlotBytes: @unchecked Sendable {  // unchecked: the pointer never changes, and the bytes are atomic
     private let bytes: UnsafeMutablePointer<Atomic<UInt8>>
 
     package init(_ first: UInt8) {

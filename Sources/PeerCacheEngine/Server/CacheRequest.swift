@@ -1,4 +1,4 @@
-/// Another peer's request for one cache, and the ways to answer it from the store or from a load.
+/// Another peer's request for one cache, with helpers that respond to it from the local store.
 ///
 /// Its bytes are borrowed until the handler returns. ``key`` and ``reply`` may be kept.
 package struct CacheRequest {
@@ -12,16 +12,15 @@ package struct CacheRequest {
     }
 
     package var view: KeyView { KeyView(bytes: message.key, hash: hash) }
-    /// A copy of the key.
     package var key: HashedKey { HashedKey(bytes: Array(message.key), hash: hash) }
     package var reply: Reply { message.reply }
 
-    /// Answers with the stored value. Returns false without answering if there is none, or if `isGood` returned false when it was read.
+    /// Responds with the stored value. Returns `false` without responding if there is none, or if `isGood` fails when the value is read.
     /// - Parameters:
-    ///   - keepsNear: The caller keeps a near-cache entry, so it has to be told of changes.
-    ///   - isSmall: A value that would be sent in chunks does not count.
-    ///   - refreshes: The value is loaded again if it is due.
-    ///   - vanished: The response if a large value has gone, or is no longer good, before it is copied.
+    ///   - keepsNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
+    ///   - isSmall: Whether to treat a value that would be sent in chunks as missing.
+    ///   - refreshes: Whether to refresh the value if it is due.
+    ///   - vanished: The status to send if a large value disappears, or `isGood` fails, before the value is copied.
     package func answerHeld(
         keepsNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
         else vanished: ResponseStatus = .absent, if isGood: @escaping @Sendable () -> Bool = { true }
@@ -47,7 +46,7 @@ package struct CacheRequest {
         return true
     }
 
-    /// Answers that nothing is stored, with the key's latest known stamp. A peer that has released the slot does not know that, and refuses.
+    /// Responds with a miss and the key's latest known stamp. A peer that has released the slot lacks that stamp, and rejects the request.
     package func answerAbsent() {
         reply.send(cache.holder.isHeld(hash) ? .absent(known: cache.guardStamp(view)) : .refused(.notHolder))
     }

@@ -2,13 +2,13 @@
 ///
 /// It bounds that work, and releases it when a caller cancels its request or disconnects.
 package final class RemoteCallers: Sendable {
-    /// Requests of one connection that wait for acks, each in a task.
+    /// The maximum number of requests per connection that wait in a task, for example for acknowledgements.
     private static let tasksPerPeerMax = 4096
 
-    /// Keys of one connection's requests that wait for loads.
+    /// The maximum number of keys per connection that wait for loads.
     private static let waitersPerPeerMax = 65_536
 
-    /// Requests of one connection that are answered in a task because they take long, not because they wait.
+    /// The maximum number of requests per connection that are offloaded to a task because they take long to compute.
     private static let besidePerPeerMax = 256
 
     private struct Load {
@@ -19,19 +19,19 @@ package final class RemoteCallers: Sendable {
         let cache: CacheIndex
         let number: UInt64
     }
-    /// The right of a caller to load a key.
+    /// A load lease that a remote caller holds.
     private struct Lease {
         let cache: UntypedCache
-        /// That it got it with.
+        /// The ID of the request for which the lease was granted.
         let request: UInt64
     }
-    /// What waits on behalf of one connection.
+    /// The outstanding work of one connection.
     private struct Caller {
         var taskCount = 0
         var besideCount = 0
         var waiterCount = 0
         var leases: [LeaseID: Lease] = [:]
-        /// Loads by request and ticket, so that giving up can release them. A batch waits for many; so does an id that is used twice.
+        /// The awaited loads by request ID and ticket, so that cancellation can release them. A batch or a reused ID has several tickets.
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
 
@@ -49,9 +49,9 @@ package final class RemoteCallers: Sendable {
             if loads[request]?.isEmpty == true { loads[request] = nil }
         }
     }
-    /// By the identity of the connection, because the ids start again when the peer takes a new id.
+    /// The table is keyed by connection identity, because connection IDs start over when the peer takes a new ID.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
-    /// Caches of others that are unknown or different here and have been logged, by the public hash of their names.
+    /// The name hashes of the unknown or incompatible caches for which a warning has been logged.
     private let named = Lock<Set<UInt64>>([])
     private static let namedMax = 64
 
@@ -62,15 +62,15 @@ package final class RemoteCallers: Sendable {
 
     init(cluster: Cluster, caches: CacheRegistry) { (self.cluster, self.caches) = (cluster, caches) }
 
-    /// Finds the cache that a message refers to. If it cannot be served, this refuses the request and returns nil.
-    /// - Parameter isForOwner: Only the owner of a key may answer the request.
+    /// Finds the cache that a message refers to. If the request cannot be served, this rejects it and returns `nil`.
+    /// - Parameter isForOwner: Whether only the owner of a key may serve the request.
     package func accept(_ message: IncomingMessage, isForOwner: Bool) -> CacheRequest? {
         guard let cache = caches[message.cache] else {
             warn(of: message, "another peer uses a cache that is not registered here; register the same caches on all peers")
             message.reply.send(.noLoader())
             return nil
         }
-        // Untyped bytes do not begin with a version.
+        // A versioned cache also rejects untyped callers, because their values do not begin with a source version.
         guard cache.takes(types: message.fingerprint), !(isForOwner && message.fingerprint == 0 && cache.types.isVersioned) else {
             warn(of: message, "another peer uses other types for a cache; give the new one another name, and set its `replaces`")
             message.reply.refuse(.incompatible)
@@ -105,9 +105,9 @@ package final class RemoteCallers: Sendable {
 
     /// Joins a load on behalf of a remote caller.
     /// - Parameters:
-    ///   - known: the highest stamp that the caller knows of.
-    ///   - offers: the caller would load the key itself.
-    ///   - isLate: not on the connection's event loop: the connection may have been closed. ``meet(_:)`` came before.
+    ///   - known: The latest stamp that the caller knows for the key.
+    ///   - offers: Whether the caller can load the key itself.
+    ///   - isLate: Whether this runs off the event loop, so the connection may have closed. ``meet(_:)`` must have been called.
     package func joinLoad(
         _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, offers: Bool = false, isLate: Bool = false,
         _ answer: @escaping SingleFlight.Waiter
@@ -125,7 +125,7 @@ package final class RemoteCallers: Sendable {
                 }
                 return isThere
             }
-            // The next one loads if this one has given up or its connection has closed.
+            // If the caller has cancelled or disconnected, pass the lease on to the next waiter.
             if !isThere, case .lease(let lease) = result { return cache.loads.abandon(lease.number) }
             answer(result)
         }
@@ -134,22 +134,23 @@ package final class RemoteCallers: Sendable {
             callers[connection]?.loads[request]?[ticket]?.waiter = waiter
             return true
         }
-        // It has been answered, or the caller has given up meanwhile.
+        // The request was completed or cancelled before the waiter's ID could be recorded.
         if !isThere { cache.loads.abandon(waiter, isHolder: false) }
     }
 
-    /// Makes room for what waits on behalf of a connection, until it closes. On its event loop.
+    /// Starts tracking a connection until it closes. Call this on the connection's event loop.
     func meet(_ connection: PeerConnection) {
         callers.withLock { if $0[ObjectIdentifier(connection)] == nil { $0[ObjectIdentifier(connection)] = Caller() } }
     }
 
-    /// Notes that a task loads for a request, on the connection's event loop: it may be cancelled before the first load begins. Nil: too much waits.
+    /// Registers a request whose loads will run in a task, and returns its ticket, or `nil` if too many keys are waiting. Call this on the
+    /// connection's event loop, because the request may be cancelled before its first load begins.
     package func enter(_ cache: UntypedCache, for reply: Reply) -> UInt64? {
         meet(reply.connection)
         return callers.withLock { $0[ObjectIdentifier(reply.connection)]?.enter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
     }
 
-    /// The caller has neither given up nor gone.
+    /// Returns whether the caller has neither cancelled the request nor disconnected.
     package func isAwaited(_ ticket: UInt64, for reply: Reply) -> Bool {
         callers.withLock { $0[ObjectIdentifier(reply.connection)]?.loads[reply.id]?[ticket] != nil }
     }
@@ -166,16 +167,16 @@ package final class RemoteCallers: Sendable {
         for (id, lease) in leases.sorted(by: { $0.key.number < $1.key.number }) { lease.cache.loads.abandon(id.number) }
     }
 
-    /// A caller has ended its lease.
-    /// - Returns: the loads that it belongs to: the cache may have been registered anew since. Nil: the connection has no such lease.
+    /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
+    /// - Returns: The loads that granted the lease. They differ from `cache.loads` if the cache has been registered again since.
     func takeBack(_ number: UInt64, of cache: UntypedCache, _ connection: PeerConnection) -> SingleFlight? {
         let id = LeaseID(cache: cache.index, number: number)
         return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.cache.loads
     }
 
-    // MARK: Bounds and refusals
+    // MARK: Limits and rejections
 
-    /// Logs each name once, with the first peer that used it, and ``namedMax`` names at most. Expected while a deploy adds a cache.
+    /// Logs a warning once per cache name, for up to ``namedMax`` names. Such warnings are expected while a deploy adds a cache.
     private func warn(of request: IncomingMessage, _ message: Logger.Message) {
         let connection = request.reply.connection
         guard named.withLock({ $0.count < Self.namedMax && $0.insert(publicHash(request.cache)).inserted }) else { return }
@@ -187,9 +188,9 @@ package final class RemoteCallers: Sendable {
             ])
     }
 
-    /// Answers a request in a task, as it may wait; refused when too much waits already.
-    /// - Parameter tasks: nil: those of the peer.
-    /// - Returns: false: it was refused.
+    /// Serves a request that may have to wait in a task, or rejects it if too many are already waiting.
+    /// - Parameter tasks: The owner of the new task. The default is the cluster's.
+    /// - Returns: `false` if the request was rejected.
     @discardableResult
     package func start(_ reply: Reply, in tasks: TaskOwner? = nil, _ body: @escaping @Sendable () async -> Void) -> Bool {
         let isEntered = callers.withLock { callers in
@@ -201,7 +202,7 @@ package final class RemoteCallers: Sendable {
             reply.refuse(.overloaded)
             return false
         }
-        // Without effect when the connection has been closed.
+        // This has no effect if the connection has closed.
         let leave = { @Sendable in self.callers.withLock { $0[ObjectIdentifier(reply.connection)]?.taskCount -= 1 } }
         let started = (tasks ?? cluster.tasks).start {
             await body()
@@ -214,8 +215,8 @@ package final class RemoteCallers: Sendable {
         return started != nil
     }
 
-    /// Does something in a task that takes long; here and now, when too many do already: neither loads that wait nor a busy connection
-    /// may keep a peer from claims.
+    /// Offloads long-running work to a task, or runs it inline if too many tasks are running. The work is never rejected, because waiting
+    /// loads or a busy connection must not block takeover requests.
     func beside(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
         let isEntered = callers.withLock { callers in
             guard callers[ObjectIdentifier(connection), default: Caller()].besideCount < Self.besidePerPeerMax else { return false }

@@ -50,7 +50,7 @@ struct RemovalServer: Sendable {
         if let cache = caches[message.cache] {
             let records = tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
             cache.removeHere(records)
-            // The request does not say whom its caller contacts. A request without a placement has been forwarded already.
+            // A legacy request does not list its recipients. If it has no placement, it has already been forwarded.
             if scope.placement != 0 { tagForwarder.forward(records, of: cache) { !$0.record.hasLegacyTags } }
             relay(tags: tags, in: cache, upTo: stamp, scope, reply)
         } else {
@@ -66,7 +66,7 @@ struct RemovalServer: Sendable {
         cache.near.suspect(cache: cache.index.value)
     }
 
-    /// An observer has no links to other regions, so a member tells them on its behalf.
+    /// Propagates an observer's removal to other regions on its behalf, because an observer has no links to them.
     private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
         guard reply.connection.role == .observer, !scope.isFromRegion else { return }
         for observer in cache.observers { observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true) }

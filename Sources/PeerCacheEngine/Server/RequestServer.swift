@@ -41,7 +41,7 @@ struct RequestServer: MessageHandler {
     private static func serve(_ request: CacheRequest) {
         let owner = request.cache.owner
         switch request.message.request {
-        // Even a strict cache gets this, from a peer that still has it as a primary-backup cache during a deploy.
+        // During a deploy, a strict cache can receive this request from a peer that still runs it as a primary-backup cache.
         case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
         case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
         case .get(let loader, _, let keepsNear): owner.serveGet(request, loadedBy: loader, keepsNear: keepsNear)
