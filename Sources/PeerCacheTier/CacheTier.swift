@@ -4,7 +4,7 @@ package import PeerCacheEngine
 package final class CacheTier: BackingStore {
     package let tier: Tier
     package let names: TierNames
-    /// When this peer got the cache. It hears of every later `removeAll`, and has written nothing before.
+    /// When this peer registered the cache. It sees every later `removeAll`, and has written no entries before this time.
     package let since: Stamp
 
     package init(_ tier: Tier, cache: String) {
@@ -41,8 +41,8 @@ package final class CacheTier: BackingStore {
 
     // MARK: Reads
 
-    /// Looks into the tier for a key that this peer owns and nobody holds, and stores what is there as a load's result: under the lease, so that a
-    /// write or removal that comes meanwhile wins. Its old stamp may be below floors that evicted values have left.
+    /// Looks up a missing key in the tier, and stores a hit like a load's result. The value gets the lease's stamp, so that a concurrent
+    /// write or removal wins, and because its original stamp may be below the eviction watermark.
     package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: Lease) async -> ReadThrough {
         let cache = owner.cache
         guard let answer = await tier.read(key, of: cache, names) else { return .unknown }
@@ -50,13 +50,13 @@ package final class CacheTier: BackingStore {
             cache.counters.add(.tierMisses)
             return .nothing
         }
-        // The former owner removed it, and died before it could tell the tier.
+        // The previous owner removed the key, but died before it could write the removal to the tier.
         if let info = key.withView(cache.heldInfo), info.isTombstone, info.stamp >= record.stamp {
             writeBehind(HeldKey(key, of: cache), hash: key.hash, info.stamp)
             return .unknown
         }
         let now = cache.cluster.milliseconds
-        // The clock of a former cluster may have been ahead.
+        // If the record comes from an earlier cluster whose clock was ahead, shorten its TTL by the difference.
         let ahead = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
         let left = end.map { $0 > now + ahead ? $0 - now - ahead : 0 }
         let isGood = cache.takes(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
@@ -75,7 +75,7 @@ package final class CacheTier: BackingStore {
 }
 
 extension Tier {
-    /// What the store has of a key, unless that may be outdated. Nil: it could not be asked.
+    /// Reads a key's record, ignoring one that is invalid. Returns `nil` if the store is unavailable or may be stale for this key.
     package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierNames) async -> TierAnswer? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
@@ -91,7 +91,7 @@ extension Tier {
             return nil
         }
         let there = TierFloor(values[1], in: asked.name)
-        // It was evicted, or other peers have found that the data are older than they were. The next tick sees to it.
+        // The watermark was evicted or changed, for example because other peers found an older dataset. Check it at the next tick.
         if there == nil || there != asked.floor { state.withLock { $0.looksAt = .min } }
         guard let floor = there ?? (values[1] == nil ? asked.floor : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > floor.stamp else { return .nothing }
@@ -100,6 +100,7 @@ extension Tier {
     }
 }
 
+/// The result of reading a key from the tier.
 package enum TierAnswer: Sendable {
     case record(TierRecord)
     case nothing

@@ -1,12 +1,12 @@
 package import PeerCacheEngine
 package import PeerCacheRedisClient
 
-/// The tier in a server that speaks the protocol of Redis. Writes have a connection of their own, so that no read waits behind them.
+/// The tier's backend for Redis-compatible servers. Writes use a separate connection, so that reads never queue behind them.
 package final class RedisTierStore: TierBackend {
     private struct Connections {
         let reads: RedisConnection
         let writes: RedisConnection
-        /// Of the script, as the server calls it.
+        /// The hash by which the server identifies the loaded script.
         let script: [UInt8]
 
         func close() {
@@ -14,7 +14,7 @@ package final class RedisTierStore: TierBackend {
             writes.close()
         }
     }
-    /// What stands in the way of using a server. The next attempt may find it mended.
+    /// The reason why a server cannot be used. It may be resolved by the next connection attempt.
     package struct Problem: Error, CustomStringConvertible {
         package let description: String
     }
@@ -24,10 +24,10 @@ package final class RedisTierStore: TierBackend {
     private let valueBytesMax: Int
     private let logger: Logger
     private let connections = Lock<Connections?>(nil)
-    /// When a warning of a full server was logged last.
+    /// When the last warning about a full server was logged, in monotonic nanoseconds.
     private let warnedAt = Lock<Int64?>(nil)
 
-    /// - Parameter valueBytesMax: longer ones count as missing.
+    /// - Parameter valueBytesMax: The maximum size of a stored value. Larger values are treated as missing.
     package init(_ address: RedisAddress, group: any EventLoopGroup, valueBytesMax: Int, logger: Logger) {
         (self.address, self.group, self.valueBytesMax, self.logger) = (address, group, valueBytesMax, logger)
     }
@@ -68,7 +68,7 @@ package final class RedisTierStore: TierBackend {
 
     package func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
         var commands = RedisCommands()
-        // One byte more than there can be: what is longer is not brought here.
+        // Read at most one byte more than the limit, which detects an oversized value without transferring all of it.
         for key in keys { commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8)) }
         return try await connected().reads.send(commands).map { reply in
             guard case .bytes(let bytes) = reply else { throw Self.problem(reply) }
@@ -106,7 +106,7 @@ package final class RedisTierStore: TierBackend {
         let connection = try await RedisConnection.open(address, group: group, bytesMax: max(valueBytesMax + 1, 1 << 20))
         do {
             var commands = RedisCommands()
-            // The first: behind other commands some servers lose its error.
+            // `AUTH` must come first, because some servers lose its error if it follows other commands.
             if let password = address.password {
                 if let user = address.user { commands.append("AUTH", user, password) } else { commands.append("AUTH", password) }
             }
@@ -114,7 +114,7 @@ package final class RedisTierStore: TierBackend {
             commands.append("INFO", "server")
             commands.append("INFO", "replication")
             commands.append("SELECT", "\(address.database)")
-            // No key has this name. A server that takes no writes says so.
+            // Check that the server accepts writes by deleting a key that is never used.
             commands.append("DEL", "peercache:1:")
             commands.append("SCRIPT", "LOAD", Self.script)
             let replies = try await connection.send(commands)
@@ -136,7 +136,7 @@ package final class RedisTierStore: TierBackend {
         }
     }
 
-    /// The lines `name:value` of answers to INFO.
+    /// Parses the `name:value` lines of `INFO` replies.
     package static func info(_ replies: some Sequence<RedisReply>) throws(Problem) -> [Substring: Substring] {
         var info: [Substring: Substring] = [:]
         for reply in replies {
@@ -153,14 +153,14 @@ package final class RedisTierStore: TierBackend {
 
     private static func isCluster(_ info: [Substring: Substring]) -> Bool { mode(info) == "cluster" }
 
-    /// Between the `run_id` and the replication id of a state's name.
+    /// The separator between the `run_id` and the replication ID in a dataset ID.
     static let replication = " master_replid:"
 
-    /// A name for the server's data, from what INFO says; another one after each start, and on each other server. The replication id tells of a server that
-    /// was a replica for a while: it goes on with what it was sent then, under its old `run_id`.
+    /// Derives the dataset ID from `INFO`. It is different for each server and after each restart. The replication ID reveals that a server
+    /// was temporarily a replica, after which it has another server's data under its old `run_id`.
     package static func state(_ info: [Substring: Substring]) throws(Problem) -> String {
         if mode(info) == "sentinel" { throw Problem(description: "this is a Sentinel: \(RedisAddress.oneServer)") }
-        // One server can have all of a cluster, as in the emulated mode of Dragonfly.
+        // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
         if isCluster(info), info["cluster_size"] != "1" {
             throw Problem(description: "this server is part of a cluster: \(RedisAddress.oneServer)")
         }
@@ -186,7 +186,7 @@ package final class RedisTierStore: TierBackend {
         return Problem(description: text + advice)
     }
 
-    /// Once a minute at most.
+    /// Logs that the server is full, at most once a minute.
     private func warnOfRoom() {
         let now = ClusterClock.monotonicNanoseconds
         let warns = warnedAt.withLock { last in
@@ -202,8 +202,9 @@ package final class RedisTierStore: TierBackend {
 
     // MARK: Writing
 
-    /// Stores a value unless there is a newer one: 1 if it did, 0 if there is, 2 if there was no room. Stamps are compared byte by byte, as Lua compares
-    /// strings by the server's language. In place of a value that does not fit a removal is left; after a DEL, which a full server allows, it takes that.
+    /// A Lua script that stores a record unless a newer one exists. It returns 1 if it stored the record, 0 if a newer one exists, and 2 if
+    /// the server is full. Stamps are compared byte by byte, because Lua's string comparison depends on the server's locale. If the record
+    /// does not fit, the script deletes the old one, which a full server allows, and then writes a tombstone.
     private static let script = """
         local key, new, life = KEYS[1], ARGV[1], ARGV[2]
         local old = redis.call('GETRANGE', key, 1, 12)

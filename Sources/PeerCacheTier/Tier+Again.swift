@@ -1,11 +1,11 @@
 internal import PeerCacheEngine
 
-/// What the store is told although nothing has changed here.
+/// Resends entries that the store may be missing, after an owner has died or the dataset has changed.
 extension Tier {
-    /// Changes that may wait to be told before more are looked for.
+    /// The number of pending changes above which a resend pauses.
     private static let waitingMax = 512
 
-    /// A former owner that died may not have told the store of its last changes. This peer has copies of them, and tells it again.
+    /// Resends the recent entries of slots that this peer has taken over, because their previous owner may have died before sending them.
     func takeOver() {
         let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
         let (former, outage) = state.withLock { state in
@@ -13,7 +13,7 @@ extension Tier {
             return (state.routing, state.link.outage(at: now))
         }
         guard let former, former.digest != routing.digest, !former.placement.isEmpty, routing.myIndex != nil else { return }
-        // Since the last outage, as far as this peer has seen it, and a while for what is always on its way.
+        // Go back to the start of the last outage that this peer saw, plus ten seconds for writes that were still in flight.
         let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
         let since = clock > age ? clock - age : 0
         _ = tasks.start {
@@ -24,7 +24,7 @@ extension Tier {
         }
     }
 
-    /// The store's data are others than before: it is told all that this peer owns and holds. One slot after another, when it knows of those before.
+    /// Resends all entries that this peer owns after the dataset has changed. It goes slot by slot, and lets the outbox drain in between.
     func fill() {
         let name: String? = state.withLock { state in
             let isReady = state.link.isUp && !state.isFounding && !state.floors.isEmpty
@@ -56,7 +56,7 @@ extension Tier {
             while pendingCount > Self.waitingMax {
                 tell()
                 guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return false }
-                // What remains is told when the store is back.
+                // The remaining slots are resent when the store is back.
                 guard state.withLock({ $0.link.isUp && $0.name == name }) else { return false }
             }
         }

@@ -1,19 +1,19 @@
 package import PeerCacheEngine
 
-/// What the store is told: floors of caches, and keys that have changed with what this peer holds of them now.
+/// Writes the caches' watermarks and the current values of changed keys to the store.
 extension Tier {
-    /// How long the store keeps removals, and values beyond their end: an older write that is late must find them.
+    /// How long the store keeps tombstones, and values past their expiry. They must stay to reject older writes that arrive late.
     private static let removalFor = Duration.seconds(600), lateFor = Duration.seconds(60)
-    /// Of one operation, but for a single value that is longer.
+    /// The maximum size of one write operation, unless a single value is larger.
     private static let bytesMax = 1 << 20
 
-    // MARK: Floors
+    // MARK: Watermarks
 
-    /// Sees to it that each cache has a floor of the store's present state: without one nothing counts that the store has of it. Floors are read again
-    /// from time to time, as a full server drops first what is read least.
+    /// Ensures that each cache has a watermark in the current dataset, because its entries are invalid without one. The watermarks are also
+    /// read periodically, because a full server evicts the least-read keys first.
     package func found() {
         let caches = caches.all.filter { part(of: $0) != nil }
-        // Each cache's floor about once a second, by all peers together.
+        // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
         let pause = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
         let (looked, isMissing, name) = state.withLock { state -> ([UntypedCache], Bool, String) in
             let now = ClusterClock.monotonicNanoseconds
@@ -38,7 +38,7 @@ extension Tier {
         guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
             let there = TierFloor(value, in: name), now = cluster.mint(above: .zero)
-            // The clock may have been set back since.
+            // The clock may have moved backwards since the cache was registered.
             let since = min(part(of: cache)?.since ?? now, now)
             let isOther = state.withLock { state in
                 guard state.name == name else { return false }
@@ -52,24 +52,24 @@ extension Tier {
                     state.floors[cache.index] = nil
                     return true
                 }
-                // Entries of another state do not count anyway. Where there is no floor and none is known, the store may have dropped it, and with it the
-                // knowledge of what was cleared before this peer had the cache. What it has written since counts.
+                // Entries of another dataset are invalid anyway. If there is no watermark at all, the store may have evicted one that
+                // recorded a `removeAll` from before this peer registered the cache. Only entries written since then are trusted.
                 let floor = known ?? TierFloor(stamp: former?.stamp.successor ?? (state.isNew ? Stamp.zero.successor : since), state: name)
                 state.floors[cache.index] = floor
                 state.ledger.clear(cache.index, upTo: floor.stamp, keepsChanges: true)
                 return false
             }
-            // Its name is asked for anew.
+            // The watermark belongs to a different dataset, so reconnect to read the dataset ID again.
             if isOther { return refuse("other peers have found other data there") }
         }
     }
 
     // MARK: Changes
 
-    /// Starts telling the store what it does not know, if that can be done and is not under way.
+    /// Starts sending the outbox, unless the store is down or a send is already running.
     package func tell() {
         let begins = state.withLock { state in
-            // What is written before its floor would be below it.
+            // Wait for missing watermarks, because an entry written before its watermark would end up below it.
             guard state.link.isUp, !state.isTelling, !state.isFounding, !state.ledger.isEmpty else { return false }
             state.isTelling = true
             return true
@@ -103,7 +103,7 @@ extension Tier {
 
     private func tell(_ batch: Outbox.Batch, _ floors: [CacheIndex: TierFloor]) async -> Bool {
         let caches = caches.byIndex
-        // Of a cache that was registered just now: this goes on when its floor is known.
+        // A newly registered cache has no watermark yet. The batch is retried once it has one.
         guard batch.changes.allSatisfy({ floors[$0.key.cache] != nil || part(of: caches[$0.key.cache]) == nil }) else {
             found()
             return false
@@ -127,8 +127,8 @@ extension Tier {
         return await write(entries)
     }
 
-    /// What this peer holds of a key; if that is nothing, the removal of what is older than the change. The store may have the changed value itself, which
-    /// was evicted here since. Values with tags stay with the peers: only they know which tags were removed.
+    /// Builds the record for a changed key from its local value. If there is none, the record is a tombstone just below the change, because
+    /// the store may already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierNames, state: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
         guard let found = cache.held(HashedKey(bytes: change.key.bytes, hash: change.hash)), found.tags.isEmpty else {
@@ -153,11 +153,12 @@ extension Tier {
         return await overrule(refused)
     }
 
-    /// Something newer is there: another owner was faster. Or the whole cluster has started anew since, with a clock that is behind the former one.
+    /// Handles writes that the store rejected because it has a higher stamp. Usually another owner wrote first. If that stamp is in the
+    /// future, the cluster has restarted with an earlier clock, so the write is repeated above it.
     private func overrule(_ refused: [TierWrite]) async -> Bool {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }
-        // Clocks of peers that talk to each other differ by much less.
+        // The clocks of connected peers differ by much less than this margin.
         let now = cluster.milliseconds + 500
         let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
             guard let there = value.flatMap(TierRecord.init), there.stamp.milliseconds > now, var record = TierRecord(entry.value) else {
@@ -170,6 +171,6 @@ extension Tier {
         return await call({ try await $0.write(entries) }) != nil
     }
 
-    /// A key has changed: the store is not asked for it until it has been told.
+    /// Queues a changed key. The key is not read from the store until the change has been written.
     package func note(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) { state.withLock { _ = $0.ledger.note(key, hash: hash, stamp) } }
 }

@@ -1,11 +1,11 @@
 package import PeerCacheEngine
 
-/// A peer's way to the store behind the cluster (`Tier.md`): the connection, what runs there, and what it has not been told yet. Only this part
-/// talks to the store. Reads are in `CacheTier.swift`, what the store is told in `Tier+Tell.swift`.
+/// The plug-in that makes all calls to the backing store (`Tier.md`). It manages the connection, the operations in flight, and the outbox
+/// of unsent changes. Reads are in `CacheTier.swift`, and writes are in `Tier+Tell.swift`.
 package final class Tier: Plugin {
-    /// An operation of the store that is under way.
+    /// A store operation that is in flight.
     fileprivate struct Call: Sendable {
-        /// Monotonic nanoseconds.
+        /// The operation's deadline, in monotonic nanoseconds.
         let end: Int64
         let fail: @Sendable () -> Void
         var task: UInt64?
@@ -14,15 +14,15 @@ package final class Tier: Plugin {
     package struct State: Sendable {
         var link = TierLink()
         var ledger: Outbox
-        /// Of the store's data, as ``TierBackend/connect()`` named it.
+        /// The store's dataset ID, as returned by ``TierBackend/connect()``.
         package var name = ""
-        /// This peer has seen the store in another state before: nobody has used this one for long.
+        /// Whether the dataset ID changed at the last reconnect, which means that the dataset has only just come into use.
         var isNew = false
-        /// Floors of the caches that are known to have one of this state. This peer hears of all that is cleared, so they can be written anew.
+        /// The known watermark of each cache in this dataset. This peer sees every `removeAll`, so it can rewrite a lost watermark.
         var floors: [CacheIndex: TierFloor] = [:]
-        /// When to look whether the store still has them, in monotonic nanoseconds.
+        /// When to check next that the store still has the watermarks, in monotonic nanoseconds.
         var looksAt = Int64.min
-        /// The state of which the store has been told all that this peer holds.
+        /// The ID of the dataset to which this peer has resent all of its entries, or is resending them.
         var filled = ""
         var isFilling = false
         fileprivate var calls: [UInt64: Call] = [:]
@@ -31,9 +31,9 @@ package final class Tier: Plugin {
         fileprivate var isStopped = false
         var isTelling = false
         var isFounding = false
-        /// By which this peer looked last for slots that have become its own.
+        /// The routing at the last check for slots that this peer has taken over.
         package var routing: Routing?
-        /// Of the last failure that was logged as a warning.
+        /// The reason for the last failure, so that a repeated failure is not logged as a warning again.
         fileprivate var reason = ""
     }
 
@@ -47,7 +47,7 @@ package final class Tier: Plugin {
 
     /// The time limit for an attempt to connect, in nanoseconds. It is at least a second, because an attempt takes several round trips.
     private var connectTimeout: Int64 { max(timeout, 1_000_000_000) }
-    /// Large values may take longer: bytes that must get through in a second.
+    /// The minimum expected throughput, by which the timeout is extended for large values.
     private static let bytesPerSecondMin: Int64 = 10_000_000
 
     package let cluster: Cluster
@@ -73,13 +73,13 @@ package final class Tier: Plugin {
 
     package var isUp: Bool { state.withLock { $0.link.isUp } }
 
-    /// Changes that the store has not heard of.
+    /// The number of changes that have not been written to the store yet.
     package var pendingCount: Int { state.withLock { $0.ledger.count } }
 
     // MARK: Operations
 
-    /// Runs an operation of the store. Nil: it failed, took too long, or the store cannot be reached.
-    /// - Parameter byteCount: what it sends.
+    /// Runs a store operation. Returns `nil` if it fails or times out, or if the store is unreachable.
+    /// - Parameter byteCount: The number of bytes that the operation sends, which extends its timeout.
     package func call<Output: Sendable>(
         sending byteCount: Int = 0, _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
@@ -99,7 +99,7 @@ package final class Tier: Plugin {
                     state.withLock { _ = $0.calls.removeValue(forKey: id) }
                     answer.give(output)
                 } catch {
-                    // One that was given up has been dealt with.
+                    // Ignore the error if an earlier failure has already aborted this call.
                     failed("\(error)") { $0.calls[id] != nil }
                 }
             }
@@ -111,7 +111,7 @@ package final class Tier: Plugin {
         }
     }
 
-    /// Resumes a caller once.
+    /// Wraps a continuation so that it is resumed only once.
     private final class Answer<Output: Sendable>: Sendable {
         private let waiter: Lock<CheckedContinuation<Output?, Never>?>
 
@@ -150,7 +150,7 @@ package final class Tier: Plugin {
         await linkChanges.wait(until: deadline) { !state.withLock { $0.link.isStarting } }
     }
 
-    /// Called every 100 ms.
+    /// Enforces timeouts, reconnects, and starts any pending work. Called every 100 ms.
     package func tick() {
         let now = ClusterClock.monotonicNanoseconds
         let (isLate, connects) = state.withLock { state in
@@ -191,11 +191,11 @@ package final class Tier: Plugin {
         }
     }
 
-    /// The store does not do what it should.
+    /// Marks the connection as failed because the store has behaved unexpectedly.
     package func refuse(_ reason: String) { failed(reason) { $0.link.isUp } }
 
-    /// Whoever waits goes on without the store, until it has been connected again.
-    /// - Parameter isFirst: whether this is news: of many operations that fail together one counts.
+    /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
+    /// - Parameter isFirst: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
     private func failed(_ reason: String, if isFirst: (State) -> Bool = { _ in true }) {
         let (calls, connecting, waiters, isNews): ([Call], UInt64?, [Outbox.Waiter], Bool) = state.withLock { state in
             guard isFirst(state) else { return ([], nil, [], false) }
@@ -216,7 +216,7 @@ package final class Tier: Plugin {
         logger.log(level: isNews ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 
-    /// Waits until the store knows of all changes, or cannot be reached.
+    /// Waits up to one second until all changes have been written to the store, or the store is unreachable.
     package func drain() async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
         while state.withLock({ $0.link.isUp && !$0.ledger.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {

@@ -1,5 +1,6 @@
-// PeerCacheTier keeps a copy of the caches in an external store (`Tier.md`). ``Tier`` is the plug-in that talks to the store, and
-// ``CacheTier`` connects one cache to it.
+// PeerCacheTier keeps a copy of the caches in an external store, so that values survive eviction and restarts (`Tier.md`).
+// ``Tier`` is the plug-in that talks to the store, and ``CacheTier`` connects one cache to it.
+// `RedisTierStore` is the backend for Redis, and `TierRecord` defines the stored format.
 
 /// The external store. The public `TierStore` has the same methods, and documents what they must guarantee.
 package protocol TierBackend: Sendable {

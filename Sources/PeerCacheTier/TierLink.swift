@@ -1,4 +1,4 @@
-/// Whether the tier's store can be asked, and when to connect to it again. A pure value; times are monotonic nanoseconds.
+/// A pure state machine that tracks whether the backing store is up, and when to reconnect. All times are monotonic nanoseconds.
 struct TierLink: Sendable {
     private enum Phase: Sendable {
         case down(retryAt: Int64)
@@ -6,15 +6,15 @@ struct TierLink: Sendable {
         case up(since: Int64)
     }
     private var phase = Phase.down(retryAt: .min)
-    /// One after another.
+    /// The number of consecutive failures.
     private var failures = 0
-    /// The last outage that this peer has seen; without an end it lasts.
+    /// The last outage that this peer has seen. `ended` is `nil` while the outage continues.
     private var lastOutage: (began: Int64, ended: Int64?)?
     /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
 
     static let pauseMin: Int64 = 100_000_000, pauseMax: Int64 = 2_000_000_000
-    /// A store that works for so long has recovered.
+    /// The backoff is reset once the store has been up for this long.
     private static let recovery: Int64 = 5_000_000_000
 
     var isUp: Bool { if case .up = phase { true } else { false } }
@@ -24,14 +24,14 @@ struct TierLink: Sendable {
 
     mutating func endStartup() { isStarting = false }
 
-    /// Whether to connect now. True once for each attempt.
+    /// Returns whether to start connecting now. It returns `true` only once per attempt.
     mutating func connects(at now: Int64) -> Bool {
         guard case .down(let retryAt) = phase, now >= retryAt else { return false }
         phase = .connecting(since: now)
         return true
     }
 
-    /// When the attempt began that is under way.
+    /// The start time of the running connection attempt, or `nil` if there is none.
     var connectingSince: Int64? { if case .connecting(let since) = phase { since } else { nil } }
 
     mutating func connected(at now: Int64) {
@@ -40,8 +40,8 @@ struct TierLink: Sendable {
         lastOutage?.ended = now
     }
 
-    /// An operation, or an attempt to connect, has failed. The next attempt comes after a pause, each time twice as long.
-    /// - Parameter jitter: 0..<1, so that not all peers come back at the same moment.
+    /// Records a failed operation or connection attempt, and schedules a reconnect with exponential backoff.
+    /// - Parameter jitter: A random number in `0..<1`, so that the peers do not all reconnect at the same moment.
     mutating func failed(at now: Int64, jitter: Double) {
         if case .up(let since) = phase {
             lastOutage = (outage(at: now) ?? now, nil)
@@ -53,7 +53,7 @@ struct TierLink: Sendable {
         phase = .down(retryAt: now + pause / 2 + Int64(Double(pause / 2) * jitter))
     }
 
-    /// When the last outage began, if it lasts or has ended within a minute: others may still have something to tell the store since then.
+    /// Returns the start of the last outage if it is ongoing or ended within a minute. Other peers may still have unsent changes from it.
     func outage(at now: Int64) -> Int64? {
         guard let outage = lastOutage, outage.ended.map({ now - $0 < 60_000_000_000 }) ?? true else { return nil }
         return outage.began

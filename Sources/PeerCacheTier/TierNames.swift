@@ -1,4 +1,4 @@
-/// The names of one cache's entries in the tier: `peercache:1:CLUSTER:CACHE:` and the key. Without the last colon it is the name of the cache's floor.
+/// Builds one cache's keys in the tier. An entry's key is `peercache:1:CLUSTER:CACHE:KEY`, and the watermark's key omits `:KEY`.
 package struct TierNames: Sendable {
     package let floor: [UInt8]
 
@@ -17,7 +17,7 @@ package struct TierNames: Sendable {
 
     private static let colon = UInt8(ascii: ":")
 
-    /// A colon in a name must not end it.
+    /// Percent-escapes `:` and `%`, so that a colon in a name is not mistaken for a separator.
     private static func escaped(_ name: String) -> [UInt8] {
         name.utf8.flatMap { byte -> [UInt8] in
             switch byte {

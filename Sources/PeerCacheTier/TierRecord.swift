@@ -1,17 +1,17 @@
 package import PeerCacheEngine
 
-/// What is stored in the tier under a key (`Tier.md, "What is stored"`): a version byte, the stamp, and, unless it is a removal, when it ends, what it
-/// is, the types of its cache, the state of the store, and its bytes. Numbers have their highest byte first.
+/// The format of a record in the tier (`Tier.md, "What is stored"`). It starts with a version byte and the stamp, where a tombstone ends.
+/// Other records continue with the expiry, the kind, the type fingerprint, the dataset hash and the payload. Integers are big-endian.
 package struct TierRecord: Sendable, Hashable {
     package enum Content: Sendable, Hashable {
         case removal
         /// - Parameters:
-        ///   - end: milliseconds since 1970, by the cluster's time; nil: it does not end.
-        ///   - types: see `CacheTypes.fingerprint`.
-        ///   - state: of the store's data, by ``TierRecord/fingerprint(_:)``. It counts in no other.
+        ///   - end: The expiry in milliseconds since 1970 by the cluster's clock, or `nil` if the value does not expire.
+        ///   - types: The cache's `CacheTypes.fingerprint`.
+        ///   - state: The ``TierRecord/fingerprint(_:)`` of the dataset ID. The value is invalid in any other dataset.
         case value([UInt8], end: UInt64?, types: UInt32, state: UInt64)
-        /// Under the cache's own key: nothing counts that has this stamp or a lower one.
-        /// - Parameter state: the name of the store's data, as it was when this was written.
+        /// A cache's watermark. All entries with the record's stamp or a lower one are invalid.
+        /// - Parameter state: The dataset ID at the time of writing.
         case floor(state: String)
     }
 
@@ -22,7 +22,7 @@ package struct TierRecord: Sendable, Hashable {
 
     private static let version: UInt8 = 1
     private static let stampBytes = 13, headerBytes = 34
-    /// Bytes that a record has beside its value.
+    /// The number of bytes that a record adds to its value.
     package static var overhead: Int { headerBytes }
     private static let isFloor: UInt8 = 1
 
@@ -53,7 +53,7 @@ package struct TierRecord: Sendable, Hashable {
         return bytes
     }
 
-    /// Nil: another version of the library wrote it, or something else did.
+    /// Decodes a record. Returns `nil` if the bytes were written by an incompatible version of the library or by another program.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count >= Self.stampBytes, bytes[0] == Self.version else { return nil }
         stamp = Stamp(clock: Self.number(bytes[1..<9]), origin: UInt32(truncatingIfNeeded: Self.number(bytes[9..<13])))
@@ -62,7 +62,7 @@ package struct TierRecord: Sendable, Hashable {
             return
         }
         guard bytes.count >= Self.headerBytes else { return nil }
-        // No time has more bits, and sums of two must not overflow.
+        // Clamp the expiry to 48 bits, which is enough for any valid time, so that adding two times cannot overflow.
         let end = min(Self.number(bytes[13..<21]), 1 << 48), rest = bytes[Self.headerBytes...]
         switch bytes[21] {
         case 0:
@@ -74,7 +74,7 @@ package struct TierRecord: Sendable, Hashable {
         }
     }
 
-    /// Of the name of a state. Entries have it of the name that their cache's floor has.
+    /// Hashes a dataset ID. Each entry carries the hash of the ID in its cache's watermark.
     package static func fingerprint(_ state: String) -> UInt64 { publicHash(state) }
 
     private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
@@ -84,20 +84,19 @@ package struct TierRecord: Sendable, Hashable {
     private static func number(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
 }
 
-/// The floor of a cache, as the store has it: nothing counts that has its stamp or a lower one.
+/// A cache's watermark in the backing store. All entries with its stamp or a lower one are invalid.
 struct TierFloor: Sendable, Hashable {
     var stamp: Stamp
-    /// Name of the store's data when it was written.
+    /// The dataset ID at the time when the watermark was written.
     var state: String
 
     init(stamp: Stamp, state: String) { (self.stamp, self.state) = (stamp, state) }
 
-    /// - Parameters:
-    ///   - value: what is stored under the cache's own key.
-    ///   - state: name of the store's data now. Nil: there is no floor, or it is one of other data.
+    /// Decodes the value stored under a cache's watermark key. Returns `nil` if it is missing or belongs to another dataset.
+    /// - Parameter state: The current dataset ID.
     init?(_ value: [UInt8]?, in state: String) {
         guard let record = value.flatMap(TierRecord.init), case .floor(let former) = record.content else { return nil }
-        // Peers of the last release name a Redis server by its `run_id` alone.
+        // Peers running the previous release identify a Redis dataset by its `run_id` alone.
         guard former == state || state.hasPrefix(former + RedisTierStore.replication) else { return nil }
         self.init(stamp: record.stamp, state: former)
     }
