@@ -1,17 +1,18 @@
 internal import PeerCacheEngine
 
-/// What the owner of a key in another region says of what it was told or asked.
+/// The response of a key's owner in another region to an `outdate` request. It decides whether the new value may be sent there.
 enum RegionAnswer: Hashable, Sendable {
-    /// It has not confirmed.
+    /// The owner did not acknowledge the request.
     case none
-    /// Nothing older is held there, and the key has this guard; zero: the cache takes no values there. To a value: it is held.
+    /// The owner has dropped any older value, or stored the value that was sent. The stamp is the key's latest known stamp in that region,
+    /// or zero if the cache there does not accept values.
     case done(Stamp)
-    /// Nothing older is held there, but the key may have been written there, too, and this region may not have heard of that.
+    /// The owner has dropped any older value, but its region may have a write of the key that has not reached this region yet.
     case unsure(Stamp)
-    /// The key has another guard by now.
+    /// The key's latest known stamp has changed since the previous response.
     case overtaken
 
-    /// It is worth asking again after a while.
+    /// Whether the next request should wait for a while.
     var isForLater: Bool {
         switch self {
         case .none, .unsure: true
@@ -21,14 +22,14 @@ enum RegionAnswer: Hashable, Sendable {
 
     enum Step: Hashable, Sendable {
         case bring(seen: Stamp)
-        /// Ask again soon.
+        /// Repeat the request after a short delay.
         case ask(seen: Stamp)
         case stop
     }
 
-    /// How the value follows its key there. It must not when the key was written there as well: both regions drop what they had then, and the database
-    /// decides. So it is sent only when all that was written there before had been told here, and had not removed it here.
-    /// - Parameter isHeld: this region still has the value, as looked up after the answer.
+    /// Decides whether to send the value. If both regions wrote the key, both must drop it and reload it from the database. The value is
+    /// therefore sent only if it has survived all earlier invalidations from the other region.
+    /// - Parameter isHeld: Whether this region still has the value, checked after the response arrived.
     func next(isHeld: Bool) -> Step {
         switch self {
         case .done(let seen) where seen > .zero && isHeld: .bring(seen: seen)

@@ -1,7 +1,7 @@
 package import PeerCacheEngine
 
-/// Tells another region what is written in this one, so that it drops what it holds of that. An observer of the cluster there finds the keys' owners,
-/// follows its deploys, and connects again by itself.
+/// Sends invalidations for this peer's writes to one other region. It connects through an observer of that region's cluster, which finds
+/// the keys' owners, follows membership changes, and reconnects automatically.
 package final class RegionLink: Sendable {
     package let name: String
     private let cluster: Cluster
@@ -10,25 +10,25 @@ package final class RegionLink: Sendable {
     private let makeObserver: @Sendable () throws -> any RegionObserver
     private struct State {
         var observer: (any RegionObserver)?
-        /// Keys. After a break of the link that lasts, there may be too many: then their caches are emptied there.
+        /// The keys to invalidate. If they overflow during a long outage, their caches are cleared in the other region instead.
         var ledger: Outbox
         var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
-        /// What is known by its bucket only.
+        /// The buckets to invalidate, for writes whose individual keys are not known.
         var debt = BucketDebt()
         var tellings = 0, keysTold = 0
-        /// The region has not answered lately. Until it does, one thing is told at a time.
+        /// Whether the region has not responded recently. While it is down, only one batch is sent at a time.
         var isDown = true
         var nextTryAt: Int64 = 0
         var isProbing = false
-        /// When it last answered; 0: never.
+        /// The time of the last response in milliseconds since 1970, or 0 if there has been none.
         var answeredAt: Int64 = 0
-        /// Of a region that has never answered: since when it is asked, and whether the log says so.
+        /// When the first request failed, and whether that has been logged. These apply only until the region's first response.
         var askedSince: Int64 = 0, isReported = false
-        /// The last time that it did not answer for some seconds.
+        /// The length and end of the last outage that lasted several seconds, in milliseconds.
         var lastBreak: (length: Int64, ended: Int64) = (0, 0)
 
-        /// One telling may fail because its key's owner there has died.
-        /// - Returns: whether the region is there now and was not before, or the other way round.
+        /// Records the outcome of a request. A single failure does not mark the region as down, because only one owner may have died.
+        /// - Returns: Whether the region's reachability has changed and should be logged.
         mutating func heard(_ isAnswer: Bool, at now: Int64) -> Bool {
             let wasDown = isDown
             if isAnswer {
@@ -46,7 +46,7 @@ package final class RegionLink: Sendable {
             return isDown != wasDown
         }
 
-        /// How late the databases there may be: they catch up after a break, and may take as long for that.
+        /// Returns how far the other region's databases may lag. After an outage, they may need as long again to catch up.
         func backlog(at now: Int64) -> Int64 {
             let length = min(lastBreak.length, BucketDebt.lateMax)
             return now < lastBreak.ended + length ? length : 0
@@ -54,19 +54,19 @@ package final class RegionLink: Sendable {
     }
     private let state: Lock<State>
     private let tasks = Lock(TaskOwner(countMax: RegionLink.tellingsMax))
-    /// Values on their way. Those above the limit do not follow.
+    /// The tasks that send values after their invalidations. Values above the task limit are not sent.
     private let followers = Lock(TaskOwner(countMax: RegionLink.followersMax))
     private static let followersMax = 16_384
-    /// A value waits for as long as the other region may not have told all that it wrote: half a minute after its keys have moved.
+    /// The limit on attempts to send a value. After its keys move, the other region may report unsent writes for 30 seconds.
     private static let asksMax = 40
-    /// Batches that are on their way, and the keys in them.
+    /// The maximum number of batches in flight, and of keys in those batches.
     private static let tellingsMax = 1024, keysToldMax = 4096
     private static let pause: Int64 = 250
-    /// A region that has been told nothing for so long is asked whether it is there.
+    /// The region is probed if it has not responded to any request for this many milliseconds.
     private static let probeEvery: Int64 = 1_000
     private static let breakMin: Int64 = 3_000
     private static let reportAfter: Int64 = 10_000
-    /// What has waited longer was told late.
+    /// An invalidation that took more than this many milliseconds is repeated later, because the databases may have lagged too.
     private static let lateAfter: Int64 = 2_000
 
     package init(
@@ -82,7 +82,7 @@ package final class RegionLink: Sendable {
 
     private var now: Int64 { Int64(clamping: cluster.milliseconds) }
 
-    /// Until cancelled.
+    /// Runs the observer until the task is cancelled, and restarts it if it ends.
     package func run() async {
         tasks.withLock { $0 = TaskOwner(countMax: Self.tellingsMax) }
         followers.withLock { $0 = TaskOwner(countMax: Self.followersMax) }
@@ -90,7 +90,7 @@ package final class RegionLink: Sendable {
             do {
                 let observer = try makeObserver()
                 state.withLock { $0.observer = observer }
-                // Detached: a graceful shutdown of this process does not end it before this peer has told what it wrote.
+                // The task is detached, so that a graceful shutdown does not stop the observer before the outbox has drained.
                 let running = Task.detached { try await observer.run() }
                 try await withTaskCancellationHandler {
                     try await running.value
@@ -110,14 +110,14 @@ package final class RegionLink: Sendable {
 
     // MARK: State
 
-    /// Nil while this peer does not run.
+    /// The observer of the other region, or `nil` if this peer is not running.
     package var observer: (any RegionObserver)? { state.withLock { $0.observer } }
 
     package struct Status: Sendable {
         package let name: String
-        /// It has answered within the last seconds.
+        /// Whether the region has responded within the last few seconds.
         package var isReached: Bool
-        /// For how long the oldest change waits, in milliseconds.
+        /// The age of the oldest unacknowledged change, in milliseconds.
         package var behind: Int64
         package var waiting: Int
     }
@@ -130,10 +130,10 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// It has answered within the last seconds.
+    /// Whether the region has responded within the last few seconds.
     package var isReached: Bool { state.withLock { !$0.isDown } }
 
-    // MARK: Taking notes
+    // MARK: Queuing
 
     package func began(_ key: HeldKey, hash: UInt64, _ stamp: Stamp) {
         state.withLock { _ = $0.ledger.note(key, hash: hash, stamp, isBegun: true) }
@@ -153,7 +153,7 @@ package final class RegionLink: Sendable {
         advance()
     }
 
-    /// If that cannot be told at once, the whole cache goes.
+    /// Sends a tag removal to the region. If that is not possible immediately, a clear of the whole cache is queued instead.
     package func removed(_ tags: [HashedTag], from cache: UntypedCache, upTo stamp: Stamp) {
         let observer = state.withLock { $0.isDown ? nil : $0.remote }
         let started = observer.flatMap { observer in
@@ -170,7 +170,7 @@ package final class RegionLink: Sendable {
         advance()
     }
 
-    /// All that has not been told, for others to tell.
+    /// The buckets of all unacknowledged changes, which a leaving peer hands off to the other members.
     var untold: BucketSet {
         state.withLock { state in
             var untold = state.ledger.buckets
@@ -179,9 +179,9 @@ package final class RegionLink: Sendable {
         }
     }
 
-    // MARK: Telling
+    // MARK: Sending
 
-    /// Called every 100 ms.
+    /// Sends pending changes, and probes the region if it has been quiet. Called every 100 ms.
     package func tick() {
         advance()
         let now = now
@@ -210,7 +210,7 @@ package final class RegionLink: Sendable {
         var keyCount: Int { if case .changes(let batch) = self { batch.changes.count } else { 0 } }
     }
 
-    /// Tells what can be told now.
+    /// Starts sending as many batches as the limits allow.
     func advance() {
         while let (telling, observer) = take(at: self.now) {
             let started = tasks.withLock(\.self).start { await self.tell(telling, observer) }
@@ -247,7 +247,7 @@ package final class RegionLink: Sendable {
         if untold == nil { advance() }
     }
 
-    /// - Returns: what has not been confirmed.
+    /// Sends a batch, and returns the part of it that was not acknowledged.
     private func tell(_ batch: Outbox.Batch, _ observer: RemoteRegion) async -> Outbox.Batch {
         let caches = caches.byIndex
         return await withTaskGroup(of: Outbox.Batch.self) { group in
@@ -274,7 +274,7 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// Sends the value that was written behind its key.
+    /// Sends a written value after its invalidation has been acknowledged, unless the other region has a competing write.
     private func follow(
         _ change: Outbox.Change, of cache: UntypedCache, after answer: RegionAnswer, _ observer: RemoteRegion
     ) async {
@@ -294,7 +294,7 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// - Parameter untold: what of it was not confirmed; nil: all was.
+    /// - Parameter untold: The part of the batch that was not acknowledged, or `nil` if all of it was.
     private func ended(_ telling: Telling, untold: Telling?) {
         let now = now, lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
         let isAnswer = untold == nil || (untold?.keyCount ?? 0) < telling.keyCount
@@ -308,7 +308,7 @@ package final class RegionLink: Sendable {
                 let told = batch.without(untold.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
                 _ = state.ledger.told(told)
                 let late = max(backlog, told.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
-                // The databases there may be as late as this.
+                // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
                 if late > Self.lateAfter { state.debt.tellAgain(told.buckets, late: late, lag: lag, at: now) }
             case .buckets: if untold == nil { state.debt.told(at: now, lag: max(lag, backlog)) } else { state.debt.putBack(at: now) }
             }
@@ -325,7 +325,7 @@ package final class RegionLink: Sendable {
         )
     }
 
-    /// What a write of this peer has left, if it is still the latest.
+    /// Returns the value of a write if this peer still owns the key, the value has not been replaced, and it fits in one frame.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
         let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
         guard cluster.routing.isOwned(key.hash), let found = cache.held(key), found.stamp <= change.stamp,

@@ -1,13 +1,13 @@
 package import PeerCacheEngine
 
-/// What other regions ask, and what members of this one leave to be told there.
+/// Serves invalidations from other regions, and accepts the unsent invalidations that leaving members of this region hand off.
 package struct RegionServer: Plugin {
     private let cluster: Cluster
     private let caches: CacheRegistry
     private let callers: RemoteCallers
     private let store: ByteStore
     private let coherence: NearCoherence
-    /// Nil if this peer does not report to other regions. It still answers them.
+    /// The sending side, or `nil` if this peer does not send to other regions. It still serves their requests.
     private let regions: Regions?
 
     package init(
@@ -29,8 +29,8 @@ package struct RegionServer: Plugin {
         return true
     }
 
-    /// A key was written in another region: what is held here goes, unless it is the same value. Where nothing is held, loads under way must not store
-    /// what they have read before. In caches whose values follow, the next request brings the value, or asks whether it may.
+    /// Removes a key that was written in another region, unless the local value is identical. A missing key also gets a tombstone, so that
+    /// running loads cannot store old data. If the cache replicates values, a follow-up request sends the value or asks whether it may.
     private func outdate(_ request: CacheRequest, keeping kept: UInt64, seen: Stamp) {
         let cache = request.cache, key = request.key, reply = request.reply
         guard crossesRegions(cache) else { return reply.send(.ok) }
@@ -63,7 +63,7 @@ package struct RegionServer: Plugin {
         cache.options.sendsValuesToRegions && regions?.mayTell(of: cache, key) == true
     }
 
-    /// - Parameter wasWritten: before the request was carried out.
+    /// - Parameter wasWritten: Whether a local write of the key may have been unsent before the request was applied.
     private func answer(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
         guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
         reply.send(.outdated(known: stamp, isUnsure: wasWritten || mayHaveWritten(key, of: cache)))
@@ -76,13 +76,13 @@ package struct RegionServer: Plugin {
         guard placement == now else { return reply.send(.notOwner(placement: now)) }
         callers.start(reply) {
             await drop(buckets)
-            // Whoever joined under another placement may have fetched them before.
+            // If the placement has changed, a new member may have fetched these buckets before they were dropped.
             let digest = self.cluster.routing.digest
             if placement == digest { reply.send(.ok) } else { reply.send(.notOwner(placement: digest)) }
         }
     }
 
-    /// A member that leaves could not tell another region everything.
+    /// Takes over the buckets that a leaving member could not invalidate in another region.
     private func owe(_ request: IncomingMessage) {
         let reply = request.reply
         guard let buckets = BucketSet(request.body) else { return reply.refuse(.malformed) }
@@ -91,7 +91,7 @@ package struct RegionServer: Plugin {
         reply.send(.ok)
     }
 
-    /// Drops what is held of these buckets. Near copies of all keys go, and what the tier has of all caches: it does not know buckets.
+    /// Drops the entries in these buckets. The near caches and the tier are cleared entirely, because they are not organized by bucket.
     private func drop(_ buckets: BucketSet) async {
         let stamp = cluster.mint(above: .zero), now = cluster.clock.tick(), caches = caches.byIndex
         for bucket in buckets.buckets {
@@ -99,6 +99,6 @@ package struct RegionServer: Plugin {
         }
         coherence.near.removeAll()
         coherence.changedEverything()
-        for cache in caches.values where crossesRegions(cache) { await cache.clearBackingStore(upTo: stamp) }  // each by itself
+        for cache in caches.values where crossesRegions(cache) { await cache.clearBackingStore(upTo: stamp) }  // The order does not matter.
     }
 }

@@ -1,10 +1,11 @@
-// PeerCacheRegions tells the clusters of other regions what is written in this one (`Regions.md`). ``Regions`` sends, through one
-// ``RegionLink`` for each region, and ``RegionServer`` receives.
+// PeerCacheRegions propagates this region's writes to the clusters of other regions, as invalidations or as values (`Regions.md`).
+// ``Regions`` observes the writes and sends them through one ``RegionLink`` for each region.
+// ``RegionServer`` applies the requests that arrive from other regions.
 
 package import PeerCacheEngine
 
-/// What a peer tells other regions: the keys that were written to it as their owner, and what others wrote that died before they could tell it
-/// (`Regions.md`).
+/// The plug-in that sends invalidations to other regions (`Regions.md`). It covers the writes that this peer handled as an owner, and those
+/// that it replicated for owners that died before sending them.
 package final class Regions: Plugin, WriteObserver {
     package let links: [RegionLink]
     private let recent = Lock(RecentCopies())
@@ -18,7 +19,6 @@ package final class Regions: Plugin, WriteObserver {
         if case .didPlace(let routing, let before, let moved) = event { ownersChanged(moved, before, routing) }
     }
 
-    /// Until cancelled.
     package func run() async {
         await withTaskGroup(of: Void.self) { group in
             for link in links { group.addTask { await link.run() } }
@@ -32,9 +32,9 @@ package final class Regions: Plugin, WriteObserver {
         for link in links { link.tick() }
     }
 
-    // MARK: What changes
+    // MARK: Observing changes
 
-    /// Whether a key may have been written here without the other region knowing of it.
+    /// Returns whether the key may have a local write that another region has not acknowledged yet.
     func mayTell(of cache: UntypedCache, _ key: HashedKey) -> Bool {
         let held = HeldKey(key, of: cache)
         return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.mayTell(of: held, hash: key.hash) }
@@ -53,19 +53,19 @@ package final class Regions: Plugin, WriteObserver {
     package func replicated(_ hash: UInt64) { recent.withLock { $0.insert(BucketIndex(hash: hash)) } }
 
     package func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool) {
-        // Every member hears of an observer's removal, so only the owner of the first slot passes it on.
+        // Every member receives an observer's removal, so only the owner of the first slot forwards it.
         guard crossesRegions(cache), !isRelayed || cluster.routing.isOwned(0) else { return }
         for link in links {
             if let tags { link.removed(tags, from: cache, upTo: stamp) } else { link.cleared(cache.index, upTo: stamp) }
         }
     }
 
-    /// A member that died may not have told what it wrote: whoever has copies of that does it. The next owner need not be one, as a peer that joined since
-    /// has none; and a peer that dies while it leaves has lost its slots before.
+    /// Invalidates the recently replicated buckets of dead owners, which may not have sent their last writes. Every replica does this,
+    /// because the new owner may have just joined and lack those writes, and because a peer can die after handing off its slots.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let untold = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }
-            // To a peer that has just joined its slots were its own before: it knew of nobody.
+            // A peer that has just joined was alone before, so it does not know the previous owners. Treat all of its slots as moved.
             if before.members.count == 1, routing.placement.members.count > 1 {
                 for slot in Slot.all where routing.placement.owner(of: slot) == cluster.me { recent.moved(slot, from: cluster.me) }
             }
@@ -76,7 +76,7 @@ package final class Regions: Plugin, WriteObserver {
 
     // MARK: Leaving
 
-    /// What a peer that leaves has not been able to tell within a second, the others tell.
+    /// Waits up to one second for pending invalidations to be acknowledged, and then hands off the rest to the other members.
     package func drain() async {
         let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
         while links.contains(where: { $0.isReached && !$0.untold.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {

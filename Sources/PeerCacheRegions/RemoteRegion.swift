@@ -13,14 +13,14 @@ func digest(of found: Found) -> UInt64 { max(1, found.bytes.withUnsafeReadableBy
 struct RemoteRegion: Sendable {
     let cluster: Cluster
 
-    /// Has the owner of a key drop what is older than this region's value.
+    /// Asks the key's owner in the other region to drop its value, unless it is identical to the local one.
     /// - Parameters:
-    ///   - seen: the guard that the key had there. Nothing is dropped then, and the answer says whether it still has it.
-    ///   - content: what takes the place of what was dropped, if the key still has that guard.
+    ///   - seen: The key's stamp from an earlier response. If set, nothing is dropped, and the owner checks that the stamp is unchanged.
+    ///   - content: The value to store if the key still has that stamp.
     func outdate(
         _ key: HashedKey, of cache: UntypedCache, seen: Stamp = .zero, by content: Content = .tombstone()
     ) async -> RegionAnswer {
-        // As it is now: of several writes the last one counts.
+        // Use the current value's digest, because only the last of several writes matters.
         let value = cache.held(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
         let message = cache.message(.outdate(digest: value, expected: seen), key: key.bytes, content: content)
         let answer = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionAnswer> in
@@ -32,23 +32,23 @@ struct RemoteRegion: Sendable {
             // The change is sent again later.
             case .unanswered, .timedOut, .refused(.unsupported), .refused(.overloaded), .refused(.shuttingDown):
                 return .done(RegionAnswer.none)
-            // The region has no such cache, or one of other types.
+            // The region has no such cache, or its cache has different types.
             default: return .done(.done(.zero))
             }
         }
         return answer ?? RegionAnswer.none
     }
 
-    /// Has all members drop what they hold of some buckets.
+    /// Asks all members to drop their entries in the buckets, and returns whether all acknowledged it.
     func outdate(_ buckets: BucketSet) async -> Bool {
         await untilMembersAgree { await cluster.askMembers(Message(.outdateBuckets(placement: $0), body: buckets.bytes)) }
     }
 
-    /// Empties a cache.
+    /// Clears a cache in the other region, and returns whether all members acknowledged it.
     func clear(_ cache: UntypedCache) async -> Bool {
         let hasAllClocks = await cluster.askMembers(cache.message(.readClock))
         for _ in 0..<(hasAllClocks ? 1 : 2) {
-            // The second time above whatever a member wrote that had not told its clock.
+            // If a member's clock could not be read, a second round uses a stamp that is also above that member's writes.
             let stamp = cluster.mint(above: .zero)
             let isDone = await untilMembersAgree {
                 await cluster.askMembers(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
@@ -58,7 +58,7 @@ struct RemoteRegion: Sendable {
         return true
     }
 
-    /// Whether one of three members answers.
+    /// Probes up to three random members, and returns whether any of them responds.
     func isAnswered() async -> Bool {
         let members = cluster.routing.present.shuffled().prefix(3)
         return await withTaskGroup(of: Bool.self) { group in
@@ -72,7 +72,7 @@ struct RemoteRegion: Sendable {
 
     private static let roundsMax = 5
 
-    /// - Parameter ask: gets the placement's digest.
+    /// Calls `ask` with the placement's digest until it succeeds without a placement change, for a limited number of rounds.
     private func untilMembersAgree(_ ask: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing
