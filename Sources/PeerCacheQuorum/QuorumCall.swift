@@ -1,16 +1,16 @@
 internal import PeerCacheEngine
 
-/// One attempt of a strict read or write under one placement: asks the voters, this peer among them, and does what the pure ``QuorumRead`` or
-/// ``QuorumWrite`` says. Runs on whatever thread an answer comes on; nobody waits but the caller.
+/// Runs one attempt of a strict read or write under one placement, by driving the pure ``QuorumRead`` or ``QuorumWrite``. It advances on
+/// whichever thread delivers a response, so only the caller's task waits.
 final class QuorumCall: Sendable {
     enum Outcome: Sendable {
         case hit(Found)
-        /// No value; the highest stamp that voters told.
+        /// The key has no value. The stamp is the highest that any voter reported.
         case miss(guard: Stamp)
         case stored(Stamp)
-        /// Too many voters cannot keep what was written, and will not under this placement.
+        /// Too many voters could not keep the value, and a retry under this placement would not help.
         case forgotten(Stamp)
-        /// Too few voters, or the placement has changed; the stamp, if one was minted.
+        /// Too few voters responded, or the placement changed. The stamp is that of the write, if one was minted.
         case noQuorum(Stamp?)
         case cancelled(Stamp?)
     }
@@ -22,7 +22,7 @@ final class QuorumCall: Sendable {
 
     private struct State {
         var work: Work
-        /// Values by voter.
+        /// The values received so far, by voter index.
         var values: [Int: Found] = [:]
         var waiter: CheckedContinuation<Outcome, Never>?
         var outcome: Outcome?
@@ -35,14 +35,14 @@ final class QuorumCall: Sendable {
     private var cluster: Cluster { strict.cluster }
     private let key: HashedKey
     private let placement: UInt64
-    /// This peer first, when it is one of them.
+    /// The key's voters. If this peer is one of them, it comes first.
     private let voters: [PeerID]
     private let deadline: Int64
     private let state: Lock<State>
-    /// So long a voter is waited for before all others are asked, too. A large value may take longer, and is asked for by itself.
+    /// How long to wait for a voter before also asking all others, in nanoseconds. Large values are fetched separately.
     private static let readPatience: Int64 = 500_000_000
 
-    /// - Parameter deadline: monotonic nanoseconds.
+    /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
     init(_ strict: StrictCache, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
         (self.strict, self.key) = (strict, key)
         (self.placement, self.voters, self.deadline) = (placement, voters, deadline)
@@ -86,7 +86,7 @@ final class QuorumCall: Sendable {
 
     // MARK: Steps
 
-    /// What to do, decided under the lock and done without it.
+    /// The next action. It is chosen under the lock, and performed after the lock is released.
     private enum Action {
         case ask([Int])
         case askForValue(Int)
@@ -127,7 +127,7 @@ final class QuorumCall: Sendable {
         case .ask(let voters): return .ask(voters)
         case .askForValue(let voter): return .askForValue(voter)
         case .write(let stamp, let voters):
-            // A removal or an expired entry has no value, and is told as a removal.
+            // This is a read repair. Tombstones and expired entries have no value, so both are sent as removals.
             let found = values.values.first { $0.stamp == stamp }
             cluster.counters.add(.writeBacks, UInt64(voters.count))
             let removal = Content.tombstone(version: cache.types.isVersioned ? version : nil)
@@ -154,10 +154,10 @@ final class QuorumCall: Sendable {
         }
     }
 
-    // MARK: Questions
+    // MARK: Requests
 
-    /// - Parameter patience: nanoseconds. Who has not answered by then is asked again, as nobody else may be left whose answer would do; then for
-    ///   twice as long, as one that is busy answers later and later.
+    /// Requests a voter's state for the key. After a timeout, the request is repeated, because this voter may be needed for the quorum.
+    /// - Parameter patience: The timeout in nanoseconds. It doubles with each retry, because a busy voter responds ever more slowly.
     private func ask(_ voter: Int, patience: Int64 = readPatience) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
@@ -171,7 +171,7 @@ final class QuorumCall: Sendable {
         }
     }
 
-    /// A voter takes long: asks those that have not been asked yet.
+    /// Sends requests to the remaining voters, because one voter is slow.
     private func hurry() {
         let step: [Int] = state.withLock { state in
             guard state.outcome == nil else { return [] }
@@ -187,13 +187,13 @@ final class QuorumCall: Sendable {
         for voter in step { ask(voter) }
     }
 
-    /// Asks for the value alone: in a task, as a large one waits for its turn, and is called off when nobody waits for it.
+    /// Fetches the value from a voter. This runs in a task, because a large value may be queued, and is cancelled when the call finishes.
     private func fetch(from voter: Int) {
         let other = voters[voter]
         if other == cluster.me { return told(voter, strict.vote(key, placement: placement, withValue: true)) }
         let isFetching = state.withLock { state in
             guard state.outcome == nil else { return true }
-            // The task cannot end before its id is here: what it does last takes the lock.
+            // The task cannot finish before its ID is stored, because its last step takes this lock.
             state.fetching = cluster.tasks.start { [self] in
                 let response = await cluster.call(other, read(.always), patience: cache.loadPatience, leavesSilent: true)
                 told(voter, Known(checked(response, of: other), cache))
@@ -213,11 +213,11 @@ final class QuorumCall: Sendable {
         call(voter, message, deadline: deadline) { [self] in stored(voter, stamp, $0.status) }
     }
 
-    /// In a task, as it waits for its turn.
+    /// Sends a large value to a voter. This runs in a task, because the value may have to wait for space on the connection.
     private func store(large message: Message, _ stamp: Stamp, at voter: Int) {
         let other = voters[voter]
         let started = cluster.tasks.start { [self] in
-            // The value of a read may have come after its deadline.
+            // A read repair gets a new timeout, because the value may have arrived after the read's deadline.
             let patience = isRead ? cluster.requestPatience : Patience(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
             let isLeft: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
             stored(voter, stamp, checked(await cluster.call(other, message, patience: patience, isLeft: isLeft), of: other).status)
@@ -225,7 +225,6 @@ final class QuorumCall: Sendable {
         if started == nil { stored(voter, stamp, nil) }
     }
 
-    /// The request for what a voter knows.
     private func read(_ value: Request.WantedValue) -> Message {
         cache.message(.quorumRead(strict.scheme, placement: placement, value: value), key: key.bytes)
     }
@@ -253,9 +252,9 @@ final class QuorumCall: Sendable {
         return cluster.clock.accepts(stamp) ? response : .refused(.clockSkew)
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
-    /// Answers count only as long as this peer has the placement that they were asked under.
+    /// Whether this peer still has the placement under which the call began. Responses count only while it does.
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
     private func told(_ voter: Int, _ known: Known?) {
@@ -286,7 +285,7 @@ final class QuorumCall: Sendable {
                 }
                 state.work = .read(read)
             case .write(var write, let content):
-                // A value that could not be kept is no copy; a removal holds in any case.
+                // A value that the voter dropped is not an acknowledgement. A dropped removal is, because it still takes effect.
                 switch status {
                 case .ok, .superseded: write.acked(voter)
                 case .forgotten: if content.isRemoval { write.acked(voter) } else { write.forgot(voter) }
@@ -299,14 +298,14 @@ final class QuorumCall: Sendable {
     }
 }
 
-/// What a voter knows of a key, with the value if it was asked for and held.
+/// A voter's state for a key, including the value if it was requested and is stored.
 struct Known: Sendable {
     var answer: QuorumRead.Answer
     var found: Found?
 
     init(_ answer: QuorumRead.Answer, found: Found?) { (self.answer, self.found) = (answer, found) }
 
-    /// Nil: not an answer of a voter.
+    /// Returns `nil` if the response is not a vote.
     init?(_ response: Response, _ cache: UntypedCache) {
         switch response {
         case .value(let found, _, _):

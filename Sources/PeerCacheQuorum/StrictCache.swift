@@ -1,10 +1,10 @@
 internal import PeerCacheEngine
 
-/// A strict cache: every peer reads and writes with a quorum of the key's voters; only loads go to the owner
-/// (`Protocol.md, "Strict caches"`).
+/// Implements reads and writes for a strict cache. The caller contacts a quorum of the key's voters directly, and only loads go to the
+/// owner (`Protocol.md, "Strict caches"`).
 struct StrictCache: Consistency, KeyHolder {
     let cache: UntypedCache
-    /// Of this peer.
+    /// The slots on which this peer votes.
     let votes: VoteTable
     var cluster: Cluster { cache.cluster }
     var scheme: QuorumScheme { votes.scheme }
@@ -20,7 +20,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.requestPatience.nanoseconds }
 
-    /// Tries with the voters of now, until there is a result or the time is over: then nil.
+    /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
     private func untilAgreed<R>(
         on hash: UInt64, deadline: Int64, _ attempt: (Routing, [PeerID]) async throws -> R?
     ) async throws -> R? {
@@ -30,7 +30,7 @@ struct StrictCache: Consistency, KeyHolder {
             if cluster.isObserver { await cluster.reach(voters) }
             if voters.count >= scheme.votersMin, let result = try await attempt(routing, voters) { return result }
             guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
-            // The peers do not agree on the voters yet.
+            // Back off to give the peers time to agree on the voters.
             try await ClusterClock.sleep(for: pause)
             pause = min(pause * 2, Self.pauseMax)
         }
@@ -55,7 +55,7 @@ struct StrictCache: Consistency, KeyHolder {
             if cache.isDue(key.hash, found) { askToRefresh(key, found.stamp) }
             return .found(found)
         }
-        // Voters do not say why.
+        // Voters do not report the reason for a miss.
         cache.trail.note(key.hash, .absent)
         guard cache.loader != nil || offers else { return .found(nil) }
         let routing = cluster.routing
@@ -80,8 +80,8 @@ struct StrictCache: Consistency, KeyHolder {
         }
     }
 
-    /// The loader of this process, as the owner does not answer. If it fails, the expired value of a voter, if it is the newest by what the
-    /// quorum said.
+    /// Runs the local loader because the owner cannot load the key. If the loader fails, this returns a voter's expired value, provided
+    /// that it has the newest stamp that the quorum reported.
     private func loadHere(_ key: HashedKey, known: Stamp, offers: Bool) async throws -> ReadOutcome {
         do { return try await cache.loadHere(key, offers: offers) } catch {
             guard cache.afterlife > 0 else { throw error }
@@ -100,27 +100,27 @@ struct StrictCache: Consistency, KeyHolder {
         }
     }
 
-    /// Without a quorum nothing says that it is the newest.
+    /// Always returns `nil`, because only a quorum could prove that an expired value is the newest.
     func expired(_ key: HashedKey) async -> Found? { nil }
 
-    /// It is time to load a value again that was read: its owner does that, for all who ask.
+    /// Asks the key's owner to refresh a value that is due, so that all readers share one load.
     private func askToRefresh(_ key: HashedKey, _ stamp: Stamp) {
         guard let owner = cluster.routing.owner(key.hash) else { return }
         if owner == cluster.me { return cache.refresh(key, above: stamp) }
         cluster.post(cache.message(.refresh(above: stamp), key: key.bytes), to: owner)
     }
 
-    /// A quorum has told the reader the newest stamp: only a value with that one may stand in.
+    /// Returns the local entry only if it has the stamp `known`, which is the newest that the reader's quorum reported.
     func recall(_ key: HashedKey, known: Stamp) -> Recalled? {
         guard key.withView(cache.heldInfo)?.stamp == known, let recalled = cache.recall(key) else { return nil }
         if case .value(let found) = recalled, found.stamp != known { return nil }
         return recalled
     }
 
-    /// Voters answer for one key at a time.
+    /// Leaves all keys to be read individually, because quorum reads are not batched.
     func readMany(_ keys: KeyList) async throws -> [ManyAnswer] { Array(repeating: .open, count: keys.count) }
 
-    /// One holder alone knows nothing for sure.
+    /// Always returns `false`, because a single voter may have missed a write.
     func mayUseHeld(_ hash: UInt64) -> Bool { false }
 
     func readHeld(_ key: HashedKey) async throws -> Found? {
@@ -128,9 +128,9 @@ struct StrictCache: Consistency, KeyHolder {
         return if case .hit(let found) = outcome { found } else { nil }
     }
 
-    /// Reads until a quorum has answered.
-    /// - Parameter answersMin: voters that must have answered before the key counts as missed.
-    /// - Returns: nil when there was no quorum in time.
+    /// Reads a key, retrying until a quorum has responded.
+    /// - Parameter answersMin: The number of voters that must respond before the read can report a miss.
+    /// - Returns: `nil` if no quorum was reached before the deadline.
     private func readByQuorum(
         _ key: HashedKey, answersMin: Int
     ) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
@@ -150,12 +150,13 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Loads at the owner
 
-    /// The lease is told to so many voters that each later write mints above it; what is loaded is stored only under the placement of the lease.
+    /// Announces the lease to a quorum, so that every later write gets a higher stamp, and then loads the key. The result is stored only if
+    /// the placement has not changed in the meantime.
     func findOrLoad(_ key: HashedKey, lease: Lease) async -> LoadResult {
         var stamp = lease.stamp
         do {
             for _ in 0..<5 {
-                // Every frame carries this peer's clock, which is at or above the lease.
+                // The read announces the lease, because every frame carries this peer's clock, which is at or above the lease.
                 guard let (outcome, placement) = try await readByQuorum(key, answersMin: scheme.leaseQuorum) else { break }
                 switch outcome {
                 case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))
@@ -168,12 +169,12 @@ struct StrictCache: Consistency, KeyHolder {
                     } ?? .absent
                 }
             }
-            // There is no quorum, or the key is written all the time: what is loaded would be outdated at once.
+            // There is no quorum, or the key is being written constantly. Load without storing, because the value could be stale at once.
             return await cache.askSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .unsettled
         } catch { return .failed(error) }
     }
 
-    /// What is replaced: the value that a quorum found, or the expired one that it knows nothing newer than.
+    /// Returns the value that a load replaces: the quorum's value, or an expired local value if the quorum reported nothing newer.
     private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> Found? {
         switch outcome {
         case .hit(let found): found
@@ -196,7 +197,7 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Writes
 
-    /// One stamp for the whole write, whatever changes meanwhile: a second one could bring it back over a later write.
+    /// Writes to a quorum. All retries reuse the first stamp, because a new one could let this write overwrite a later one.
     func write(_ content: Content, to key: HashedKey) async throws -> Written {
         let deadline = quorumDeadline
         var minted: Stamp?
@@ -228,16 +229,16 @@ struct StrictCache: Consistency, KeyHolder {
             "fewer than \(scheme.ackedBy) voters confirmed the write in time; it may take effect now, later or never")
     }
 
-    /// A write follows a read of several voters, and another one can come between: none of them could tell.
+    /// Always throws, because voters cannot detect a conflicting write between an update's quorum read and its quorum write.
     func change<Result>(_ key: HashedKey, _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
         throw cache.cannotChange
     }
 
-    // MARK: This peer
+    // MARK: Local votes
 
     func isHeld(_ hash: UInt64) -> Bool { cache.store.isHeld(Slot(hash: hash)) }
 
-    /// As another peer's `read`. Nil: this peer does not vote.
+    /// Handles this peer's own quorum read as a voter. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> Known? {
         guard votes.contains(key.slot, placement: placement) else { return nil }
         var known: Known
@@ -249,14 +250,14 @@ struct StrictCache: Consistency, KeyHolder {
         return votes.contains(key.slot, placement: placement) ? known : nil
     }
 
-    /// As another peer's `store`. Nil: it does not count.
+    /// Handles this peer's own quorum write as a voter. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
         let tookPart = votes.contains(key.slot, placement: placement)
         let result = key.withView { key in content.withView { store($0, to: key, stamp: stamp) } }
         return tookPart && votes.contains(key.slot, placement: placement) ? ResponseStatus(result) : nil
     }
 
-    /// What the own store knows of a key.
+    /// Returns the key's state in the local store, without its value.
     func known(_ key: KeyView) -> QuorumRead.Answer {
         guard let info = cache.store.heldWithVersion(cache.id(key.hash), key.bytes.bytes) else {
             return .init(guardStamp: cache.guardStamp(key), isHeld: false)
@@ -266,7 +267,7 @@ struct StrictCache: Consistency, KeyHolder {
             isTombstone: info.isTombstone || cluster.isOver(info.fresh(cache.afterlife).expiry), version: info.sourceVersion)
     }
 
-    /// Takes in a write with its stamp.
+    /// Applies a stamped write to the local store, and invalidates the near-cache entry.
     func store(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
         defer { cache.dropNear(key, below: cache.nearLimit(key.hash, stamp)) }
         return cache.apply(content, to: key, stamp: stamp)

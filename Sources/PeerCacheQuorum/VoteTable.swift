@@ -27,10 +27,10 @@ package final class VoteTable: Votes {
 
     package func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder { StrictCache(cache: cache, votes: self) }
 
-    /// Loads a key for a reader that has found nothing at the voters, or sends a value that was too long for a transfer batch.
+    /// Loads a key for a reader that has found nothing at the voters, or sends a value that was too large for a transfer batch.
     package func serve(_ request: CacheRequest) {
         let cache = request.cache, reply = request.reply, routing = cache.cluster.routing
-        /// Refuses the request, unless this peer owns the key and somebody can load it.
+        /// Rejects the request and returns `false`, unless this peer owns the key and either it or the caller has a loader.
         func mayLoad(offers: Bool, known: Stamp) -> Bool {
             if !routing.isOwned(request.hash) {
                 reply.send(.notOwner(placement: routing.digest))

@@ -10,7 +10,7 @@ package final class VoterDriver: Plugin {
     package struct Voter: Sendable {
         package let votes: VoteTable
         package var machine: VoterMachine
-        /// The slots that ``votes`` was given last.
+        /// The slots that were last published to ``votes``.
         var published = SlotSet()
     }
 
@@ -36,7 +36,7 @@ package final class VoterDriver: Plugin {
     private let configuration: VoterConfiguration
     private let summary = Lock(Summary())
     private let executor = QueueExecutor(label: "peercache.voters")
-    /// A transfer takes many round trips, and each would otherwise wait behind all queued seals.
+    /// Transfers have their own queue, because each of their many round trips would otherwise wait behind all queued seals.
     private let transferExecutor = QueueExecutor(label: "peercache.voters.transfers")
     private let queuedSeals = Atomic(0)
     private let isTickScheduled = Atomic(false)
@@ -49,7 +49,7 @@ package final class VoterDriver: Plugin {
     package let replicator: Replicator
     private let wantsPlacement: @Sendable () -> Void
 
-    /// - Parameter wantsPlacement: Has the current placement passed to the machines again. It is called in a task of its own.
+    /// - Parameter wantsPlacement: Requests that the current placement be passed to the machines again. It is called in its own task.
     package init(
         cluster: Cluster, caches: CacheRegistry, replicator: Replicator, configuration: VoterConfiguration,
         wantsPlacement: @escaping @Sendable () -> Void
@@ -157,12 +157,11 @@ package final class VoterDriver: Plugin {
             }
             return (state.voters[position].machine.answer(seal), false)
         }
-        // A peer without such caches votes too, because it holds their watermarks. It answers when it is asked again.
+        // A peer votes even without caches of this scheme, because it holds their watermarks. It answers the seal's next retry.
         if isNew { cluster.tasks.start { self.wantsPlacement() } }
         return answer
     }
 
-    /// Resets the machines for a new peer id.
     package func startOver(as me: PeerID) {
         state.withLock { state in
             state.me = me

@@ -1,10 +1,12 @@
-// PeerCacheQuorum implements strict caches (`Protocol.md, "Strict caches"`). ``StrictCache`` reads and writes with a quorum,
-// ``VoterServer`` answers as a voter, and ``VoterDriver`` decides on which slots this peer votes.
+// PeerCacheQuorum implements strict caches, which use quorums instead of a primary (`Protocol.md, "Strict caches"`).
+// ``StrictCache`` performs the caller's reads and writes, and ``VoterServer`` serves them at each voter.
+// ``VoterDriver`` decides on which slots this peer may vote as the membership changes.
 
 package import PeerCacheEngine
 
-/// Answers the requests that this peer gets as a voter.
+/// The plug-in that serves the quorum reads, quorum writes and seals that this peer receives as a voter.
 package struct VoterServer: Plugin {
+    /// The context of one request on which this peer may vote.
     private struct Ballot {
         let reply: Reply
         /// Nil if the cache is not registered here. This peer still votes, because it has the eviction watermarks of the cache's keys.
@@ -54,7 +56,7 @@ package struct VoterServer: Plugin {
         return Ballot(reply: reply, cache: cache, hash: secret.hash(message.key), votes: votes, placement: placement)
     }
 
-    /// This peer is not a voter under the caller's placement, because it has another one or is not ready.
+    /// Returns the response for a peer that cannot vote, either because it has a different placement or because it is not ready.
     private func abstention(under placement: UInt64) -> Response {
         let digest = cluster.routing.digest
         return digest == placement ? .refused(.abstained) : .notOwner(placement: digest)
