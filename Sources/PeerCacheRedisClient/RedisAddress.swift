@@ -1,4 +1,4 @@
-/// Where a server is that speaks the protocol of Redis, and how to log in.
+/// The address and credentials of a Redis-compatible server, parsed from the URL in the tier's configuration.
 package struct RedisAddress: Sendable, Hashable {
     package var host: String
     package var port = 6379
@@ -6,7 +6,7 @@ package struct RedisAddress: Sendable, Hashable {
     package var password: String?
     package var database = 0
 
-    /// - Throws: ``InvalidRedisURL``; no message has the password.
+    /// - Throws: ``InvalidRedisURL`` if the URL is malformed or unsupported.
     package init(_ url: String) throws(InvalidRedisURL) {
         guard let colon = url.firstRange(of: "://") else { throw Self.problem("has no scheme") }
         let scheme = url[..<colon.lowerBound].lowercased()
@@ -24,7 +24,7 @@ package struct RedisAddress: Sendable, Hashable {
         guard !rest.contains("?"), !rest.contains("#") else {
             throw Self.problem("has options behind ? or #, which are not known here; in a password write %3F or %23")
         }
-        // The last one: passwords that were not escaped may have others.
+        // Split at the last "@", because an unescaped password may contain more of them.
         if let at = rest.lastIndex(of: "@") {
             let login = rest[..<at]
             rest = rest[rest.index(after: at)...]
@@ -32,7 +32,7 @@ package struct RedisAddress: Sendable, Hashable {
                 if colon > login.startIndex { user = try Self.plain(login[..<colon]) }
                 password = try Self.plain(login[login.index(after: colon)...])
             } else {
-                // As redis-cli takes it.
+                // Like redis-cli, treat credentials without a colon as a password.
                 password = try Self.plain(login)
             }
             // Templates produce "redis://:@host" when there is no password. A named user logs in even with an empty one.
@@ -73,7 +73,7 @@ package struct RedisAddress: Sendable, Hashable {
         InvalidRedisURL(description: "the URL \(what); write redis://user:password@host:6379/0")
     }
 
-    /// Without its percent signs.
+    /// Decodes percent escapes.
     private static func plain(_ text: Substring) throws(InvalidRedisURL) -> String {
         var bytes: [UInt8] = [], rest = text.utf8[...]
         while let byte = rest.popFirst() {

@@ -1,3 +1,7 @@
+// PeerCacheRedisClient is the minimal Redis client that the tier uses. It supports only the replies that the tier's commands need.
+// `RedisAddress` parses the server's URL, `RedisCommands` encodes a batch of commands, and `RedisConnection` sends the batch and
+// decodes the replies with `RedisReplyParser`.
+
 #if canImport(Glibc)
 internal import Glibc
 #elseif canImport(Musl)
@@ -9,31 +13,31 @@ package import NIOCore
 internal import NIOPosix
 internal import PeerCacheCore
 
-/// One connection to a server: sends commands at once, whatever others wait for, and gives each caller its replies.
+/// A pipelined connection to a Redis server. Commands are sent without waiting for earlier replies, and each caller gets its own replies.
 package final class RedisConnection: Sendable {
     private let channel: any Channel
     private let replies: RedisReplies
 
     private init(_ channel: any Channel, _ replies: RedisReplies) { (self.channel, self.replies) = (channel, replies) }
 
-    /// - Parameter bytesMax: of one reply.
+    /// - Parameter bytesMax: The maximum size of a single reply.
     package static func open(_ address: RedisAddress, group: any EventLoopGroup, bytesMax: Int) async throws -> RedisConnection {
         let replies = RedisReplies(bytesMax: bytesMax)
         let bootstrap = ClientBootstrap(group: group).connectTimeout(.seconds(1)).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(replies) }
         }
         let channel = try await bootstrap.connect(host: address.host, port: address.port).get()
-        // What was not sent when it closes is given up: later it would be older than what others have written.
+        // Discard unsent data on close. If it were delivered later, it would be older than other peers' writes.
         try? await (channel as? any SocketOptionProvider)?.setSoLinger(linger(l_onoff: 1, l_linger: 0)).get()
         return RedisConnection(channel, replies)
     }
 
-    /// Cancelling the task closes the connection: nobody knows any more which reply is whose.
+    /// Sends commands and returns their replies. Cancellation closes the connection, because replies could no longer be matched up.
     package func send(_ commands: RedisCommands) async throws -> [RedisReply] {
         if commands.count == 0 { return [] }
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
-                // Replies are expected in the order in which commands are written.
+                // Register and write in one step on the event loop, so that waiters are queued in the same order as their commands.
                 channel.eventLoop.execute { [channel, replies] in
                     guard replies.expect(commands.count, continuation) else { return }
                     channel.writeAndFlush(commands.buffer, promise: nil)
@@ -47,7 +51,7 @@ package final class RedisConnection: Sendable {
     package func close() { channel.close(promise: nil) }
 }
 
-/// The replies of one connection, for those who wait.
+/// The channel handler that parses replies and delivers them to the waiting callers, in order.
 private final class RedisReplies: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
@@ -66,7 +70,7 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
 
     init(bytesMax: Int) { parser = RedisReplyParser(bytesMax: bytesMax) }
 
-    /// False: the connection is closed, and the caller knows.
+    /// Queues a caller that waits for `count` replies. If the connection is closed, this fails the caller and returns `false`.
     func expect(_ count: Int, _ continuation: CheckedContinuation<[RedisReply], any Error>) -> Bool {
         let isOpen = state.withLock { state in
             if !state.isClosed { state.waiters.append(Waiter(count: count, continuation: continuation)) }
@@ -90,7 +94,7 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
         }
     }
 
-    /// Those whose replies are complete.
+    /// Parses the buffered input, and dequeues the waiters that have received all of their replies.
     private func take(_ state: inout State) throws -> [Waiter] {
         var done: [Waiter] = []
         while let reply = try parser.next(&state.input) {

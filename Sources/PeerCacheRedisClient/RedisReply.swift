@@ -1,29 +1,29 @@
 package import NIOCore
 
-/// What a server answers to the commands that the tier sends: none has a list for an answer.
+/// A reply from a Redis server. Arrays are not supported, because none of the tier's commands returns one.
 package enum RedisReply: Sendable, Hashable {
     case status(String)
-    /// Its first word is the code.
+    /// An error message, whose first word is the error code.
     case error(String)
     case integer(Int64)
     case bytes([UInt8])
     case null
 }
 
-/// What a server sent is not the protocol, or longer than anything that was asked for: the connection ends.
+/// The server sent data that violates the protocol or exceeds the size limit. This error closes the connection.
 package struct RedisProtocolError: Error, Hashable, CustomStringConvertible {
     package let description: String
 }
 
-/// Splits what a server sends into replies. Takes nothing of one that has not arrived completely.
+/// Splits a server's byte stream into replies. It consumes no input until a reply is complete.
 package struct RedisReplyParser: Sendable {
     private static let lineBytesMax = 64 << 10
     private let bytesMax: Int
 
-    /// - Parameter bytesMax: the longest string.
+    /// - Parameter bytesMax: The maximum length of a bulk string.
     package init(bytesMax: Int) { self.bytesMax = bytesMax }
 
-    /// The next reply; nil: more has to arrive.
+    /// Returns the next reply, or `nil` if more input is needed.
     package func next(_ input: inout ByteBuffer) throws(RedisProtocolError) -> RedisReply? {
         var rest = input
         guard let line = try line(&rest) else { return nil }
@@ -54,7 +54,7 @@ package struct RedisReplyParser: Sendable {
         return reply
     }
 
-    /// Without its end.
+    /// Reads a line and strips its CRLF, or returns `nil` if the line is incomplete.
     private func line(_ input: inout ByteBuffer) throws(RedisProtocolError) -> ByteBufferView? {
         guard let end = input.readableBytesView.prefix(Self.lineBytesMax).firstIndex(of: 0x0A) else {
             guard input.readableBytes < Self.lineBytesMax else {
@@ -77,10 +77,10 @@ package struct RedisReplyParser: Sendable {
     }
 }
 
-/// Commands as they are sent.
+/// A batch of commands, encoded for sending.
 package struct RedisCommands: Sendable {
     package private(set) var buffer = ByteBuffer()
-    /// Commands, and so replies.
+    /// The number of commands, which is also the number of replies to expect.
     package private(set) var count = 0
 
     package init() {}
