@@ -1,13 +1,13 @@
 internal import CXXHash
 
-/// The secret under which a cache hashes its keys: 192 bytes, derived from the cluster's hash key and the cache's name, so that nobody
-/// outside can choose keys that collide or share a peer.
+/// The 192-byte secret with which a cache hashes its keys. It is derived from the cluster's hash key and the cache's name, so that an
+/// attacker cannot choose keys that collide or that all belong to one peer.
 package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable {
     package static let byteCount = 192
     private let memory: Memory
 
     private final class Memory: Sendable {
-        // Safe: written here only, and lives as long as this object.
+        // This is safe because the memory is only written in `init`, and lives as long as this object.
         nonisolated(unsafe) let start: UnsafeMutableRawPointer
 
         init(_ bytes: [UInt8]) {
@@ -18,36 +18,36 @@ package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable 
         deinit { start.deallocate() }
     }
 
-    /// Nil unless there are exactly 192 bytes.
+    /// Returns `nil` unless there are exactly 192 bytes.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count == Self.byteCount else { return nil }
         memory = Memory(bytes)
     }
 
-    /// The secret for who cannot afford to count a reference, valid as long as this value or a copy of it.
+    /// The secret's address, for hot paths that must avoid reference counting. It is valid as long as this value or a copy of it exists.
     package var address: UnsafeRawPointer { UnsafeRawPointer(memory.start) }
 
-    /// Without the bytes, in logs and crash reports as well.
+    /// The description and the mirror omit the bytes, so that the secret does not appear in logs or crash reports.
     package var description: String { "HashSecret(redacted)" }
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 
-    /// XXH3-64 of the key under this secret. O(length), no allocation.
+    /// Returns the key's XXH3-64 hash under this secret, in O(length) and without allocating.
     package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
         Self.hash(key, secretAt: memory.start)
     }
 
-    /// As ``hash(_:)``, with an ``address``.
+    /// Like ``hash(_:)``, but takes the secret's ``address``.
     package static func hash(_ key: UnsafeRawBufferPointer, secretAt address: UnsafeRawPointer) -> UInt64 {
         peercache_xxh3_64(key.baseAddress, key.count, address)
     }
 }
 
-/// XXH3-64 without a secret: for cache names, ring points and digests, never for users' keys.
+/// Returns an XXH3-64 hash without a secret. Use it for cache names, ring points and digests, but never for users' keys.
 package func publicHash(_ bytes: UnsafeRawBufferPointer, seed: UInt64 = 0) -> UInt64 {
     peercache_xxh3_64_seeded(bytes.baseAddress, bytes.count, seed)
 }
 
-/// XXH3-64 of a string's UTF-8 without a secret.
+/// Returns the XXH3-64 hash of a string's UTF-8 bytes, without a secret.
 package func publicHash(_ text: String, seed: UInt64 = 0) -> UInt64 {
     var text = text
     return text.withUTF8 { publicHash(UnsafeRawBufferPointer($0), seed: seed) }

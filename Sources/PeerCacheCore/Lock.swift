@@ -6,19 +6,18 @@ public import Musl
 public import Darwin
 #endif
 
-/// A value behind a pthread mutex, used like `Synchronization.Mutex`.
+/// A value protected by a pthread mutex, with the same interface as `Synchronization.Mutex`.
 ///
-/// Not that one, because the thread sanitizer does not see its lock on Linux and reports every protected access as a race; this one it
-/// checks. It is also no slower uncontended.
+/// On Linux, Thread Sanitizer does not recognise `Mutex` and reports every protected access as a race. It does understand pthread mutexes,
+/// which are just as fast when uncontended.
 ///
-/// `@unchecked Sendable` is safe: the value is touched only under the mutex, whose address never changes.
-// Without `@usableFromInline`, other modules cannot inline `withLock` and call its generic form.
+/// `@unchecked Sendable` is safe because the value is only accessed under the mutex, whose address never changes.
+// Without `@usableFromInline`, other modules cannot inline `withLock`, and call its unspecialised form instead.
 @usableFromInline
 package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
     @usableFromInline let mutex: UnsafeMutablePointer<pthread_mutex_t>
     @usableFromInline let value: UnsafeMutablePointer<Value>
 
-    /// Allocates the mutex and the value.
     @inlinable
     package init(_ initial: consuming Value) {
         mutex = .allocate(capacity: 1)
@@ -26,7 +25,7 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         var attributes = pthread_mutexattr_t()
         pthread_mutexattr_init(&attributes)
         #if canImport(Glibc)
-        // Who has to wait turns a little before it sleeps: nearly all sections are shorter than a sleep and a waking.
+        // Spin briefly before sleeping, because nearly all critical sections are shorter than a sleep and a wake-up.
         pthread_mutexattr_settype(&attributes, CInt(PTHREAD_MUTEX_ADAPTIVE_NP))
         #endif
         pthread_mutex_init(mutex, &attributes)
@@ -43,7 +42,7 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         mutex.deallocate()
     }
 
-    /// Runs `body` with the value, alone. Not recursive.
+    /// Runs `body` with exclusive access to the value. The lock is not recursive.
     @inlinable
     package borrowing func withLock<Result: ~Copyable, Failure: Error>(
         _ body: (inout Value) throws(Failure) -> Result
@@ -53,7 +52,7 @@ package struct Lock<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         return try body(&value.pointee)
     }
 
-    /// As ``withLock(_:)``, but nil at once if another thread has the lock.
+    /// Like ``withLock(_:)``, but returns `nil` immediately if another thread holds the lock.
     @inlinable
     package borrowing func withLockIfAvailable<Result>(_ body: (inout Value) -> Result) -> Result? {
         guard pthread_mutex_trylock(mutex) == 0 else { return nil }

@@ -1,4 +1,4 @@
-/// Host (name or IP address, without brackets) and TCP port.
+/// The network address of a peer, which consists of a host name or IP address, without brackets, and a TCP port.
 package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConvertible {
     package var host: String
     package var port: UInt16
@@ -8,7 +8,7 @@ package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConverti
         self.port = port
     }
 
-    /// `host:port`, an IPv6 host in brackets.
+    /// Parses `host:port`. An IPv6 address must be in brackets.
     package init?(_ text: String) {
         guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]), port > 0 else { return nil }
         var host = text[..<colon]
@@ -16,13 +16,13 @@ package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConverti
             guard host.hasSuffix("]") else { return nil }
             host = host.dropFirst().dropLast()
         } else if host.contains(":") {
-            return nil  // an IPv6 address without brackets is ambiguous
+            return nil  // An IPv6 address without brackets is ambiguous.
         }
         guard !host.isEmpty, host.utf8.count <= 255, Self.isHost(host) else { return nil }
         self.init(host: String(host), port: port)
     }
 
-    /// Whether it may be a name or an IP address: neither brackets nor white space, and a colon only in an IPv6 address, which has two.
+    /// Returns whether `text` could be a host. It must have no brackets or whitespace, and either no colon or at least two, as in IPv6.
     package static func isHost(_ text: some StringProtocol) -> Bool {
         !text.contains { $0.isWhitespace || $0 == "[" || $0 == "]" } && text.count { $0 == ":" } != 1
     }

@@ -1,5 +1,5 @@
-/// Identity of one run of one process: 128 random bits, new at every start, so an answer of a dead process can never be taken for
-/// one of its successor.
+/// Identifies one run of a peer with 128 random bits. Every start generates a new ID, so a response from a dead process cannot be mistaken
+/// for one from its successor.
 @usableFromInline
 package struct PeerID: Hashable, Comparable, Sendable, CustomStringConvertible {
     @usableFromInline package var high: UInt64
@@ -10,17 +10,16 @@ package struct PeerID: Hashable, Comparable, Sendable, CustomStringConvertible {
         self.low = low
     }
 
-    /// All bits zero: "no peer" on the wire. Never drawn as an identity.
+    /// The all-zero ID, which means "no peer" on the wire. It is never generated for a real peer.
     @inlinable package static var none: PeerID { PeerID(high: 0, low: 0) }
 
-    /// The low 32 bits, which travel in every stamp this peer mints. Unique in the member table.
+    /// The low 32 bits, which are part of every stamp that this peer mints. They are unique among the members.
     @inlinable package var originTag: UInt32 { UInt32(truncatingIfNeeded: low) }
 
     @inlinable package static func < (left: PeerID, right: PeerID) -> Bool {
         left.high != right.high ? left.high < right.high : left.low < right.low
     }
 
-    /// 32 hexadecimal digits.
     @usableFromInline package var description: String { Self.hexadecimal(high) + Self.hexadecimal(low) }
 
     private static func hexadecimal(_ value: UInt64) -> String {

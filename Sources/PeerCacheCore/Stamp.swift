@@ -1,11 +1,15 @@
-/// Version of an entry: hybrid logical clock (48 bits of milliseconds, 16 of counter), then the origin tag of the peer that minted it.
+// PeerCacheCore defines the basic types that the other modules share: the identities and addresses of peers, slots and key hashes, stamps,
+// and the clocks that stamps are minted from. It also has a few collections and a lock. It performs no I/O and reads no clock, so the same
+// code runs in a real peer and in the simulator.
+
+/// The version of an entry, which orders all writes to a key. It is a hybrid logical clock reading plus the minting peer's origin tag.
 ///
-/// Compared as one 96-bit number. No stamp is ever used for two contents.
+/// Stamps compare as one 96-bit number. Two different writes never share a stamp.
 @usableFromInline
 package struct Stamp: Hashable, Comparable, Sendable {
-    /// Milliseconds since 1970 in the upper 48 bits, a counter in the lower 16.
+    /// The upper 48 bits are the milliseconds since 1970, and the lower 16 are a counter.
     @usableFromInline package var clock: UInt64
-    /// Origin tag: low 32 bits of the minting peer's id.
+    /// The low 32 bits of the minting peer's ID.
     @usableFromInline package var origin: UInt32
 
     @inlinable package init(clock: UInt64, origin: UInt32) {
@@ -13,7 +17,7 @@ package struct Stamp: Hashable, Comparable, Sendable {
         self.origin = origin
     }
 
-    /// Below every stamp that is ever minted.
+    /// A stamp that is lower than every minted stamp.
     @inlinable package static var zero: Stamp { Stamp(clock: 0, origin: 0) }
 
     /// The lowest stamp above this one.
@@ -26,7 +30,7 @@ package struct Stamp: Hashable, Comparable, Sendable {
         origin > 0 ? Stamp(clock: clock, origin: origin - 1) : clock > 0 ? Stamp(clock: clock - 1, origin: .max) : self
     }
 
-    /// Milliseconds since 1970 at which it was minted.
+    /// The time at which the stamp was minted, in milliseconds since 1970.
     @inlinable package var milliseconds: UInt64 { HybridLogicalClock.milliseconds(of: clock) }
 
     @inlinable package static func < (left: Stamp, right: Stamp) -> Bool {

@@ -6,8 +6,8 @@ internal import Glibc
 internal import Musl
 #endif
 
-/// A lock at an address of its owner's choosing, so that it shares a cache line with what it guards. The owner calls ``initialize`` before
-/// the first use and ``destroy`` after the last.
+/// A mutex in memory that its owner provides, so that it can share a cache line with the state that it protects. The owner calls
+/// ``initialize`` before the first use and ``destroy`` after the last.
 struct NearLock {
     #if canImport(Darwin)
     typealias Storage = os_unfair_lock_s
@@ -19,7 +19,6 @@ struct NearLock {
 
     init(at address: UnsafeMutableRawPointer) { storage = address.assumingMemoryBound(to: Storage.self) }
 
-    /// Lets other threads run.
     static func yield() { sched_yield() }
 
     #if canImport(Darwin)
@@ -35,7 +34,7 @@ struct NearLock {
     func initialize() {
         storage.initialize(to: pthread_mutex_t())
         let failure = pthread_mutex_init(storage, nil)
-        // When a store is made, by nobody from outside: without the lock it could not work.
+        // Trapping is acceptable, because this only runs when a store is created, and the store cannot work without its locks.
         precondition(failure == 0, "pthread_mutex_init: \(failure)")
     }
 

@@ -1,19 +1,19 @@
 internal import CThreadNumber
 package import Synchronization
 
-/// Lets threads read what others take apart, without a lock and without counting references: epoch-based reclamation (Fraser, "Practical
-/// lock-freedom", 2004).
+/// Epoch-based reclamation (Fraser, "Practical lock-freedom", 2004), which lets threads read the near cache without locks or reference
+/// counting while writers remove entries.
 ///
-/// A reader writes the current epoch into the line of its thread, reads, and clears the line. What a writer has unlinked is marked with the
-/// epoch of that moment and destroyed when no line holds that epoch or an earlier one.
+/// A reader writes the current epoch into its thread's cache line, reads, and then clears the line. A writer tags what it unlinks with the
+/// current epoch, and destroys it once no line contains that epoch or an earlier one.
 package struct NearReaders {
     package typealias Line = UnsafeMutablePointer<Atomic<UInt64>>
 
     private static let lineCount = 128
-    /// Two cache lines, as prefetchers fetch pairs.
+    /// Each reader gets two cache lines, because CPUs prefetch them in pairs.
     private static let lineBytes = 128
 
-    /// The readers' lines, then one for the epoch.
+    /// The readers' lines, followed by one for the current epoch.
     private let base: UnsafeMutableRawPointer
 
     init() {
@@ -30,22 +30,22 @@ package struct NearReaders {
     @inline(__always)
     private var epoch: Line { line(Self.lineCount) }
 
-    /// From now until ``leave(_:)`` nothing is destroyed that this thread can reach. Nil: another thread uses the same line; take a lock.
-    ///
-    /// Short: no suspension and no user code in between, but for copying a value.
+    /// Begins a read. Nothing that this thread can reach is destroyed until it calls ``leave(_:)``. In between, it must not suspend or run
+    /// user code, except to copy a value.
+    /// - Returns: `nil` if another thread is using the same line. The caller must then take a lock instead.
     @inline(__always)
     package func enter() -> Line? {
         let line = line(Int(truncatingIfNeeded: peercache_thread_number()) & (Self.lineCount &- 1))
         let seen = epoch.pointee.load(ordering: .acquiring)
-        // In one order with the fence in `advance`: either that one sees the line, or we see what was unlinked before it.
+        // This pairs with the fence in `advance`. Either the writer sees this line, or this reader sees the writer's earlier unlinks.
         guard line.pointee.compareExchange(expected: 0, desired: seen, ordering: .sequentiallyConsistent).exchanged else { return nil }
         #if !arch(x86_64)
-        atomicMemoryFence(ordering: .sequentiallyConsistent)  // the exchange alone does not order later loads everywhere
+        atomicMemoryFence(ordering: .sequentiallyConsistent)  // On other architectures, the exchange alone may not order later loads.
         #endif
         return line
     }
 
-    /// A fence and not a releasing store: the optimiser moves the retain of a value that was read past the latter.
+    /// Ends a read. This uses a fence, because the optimiser moves the retain of a value that was read past a releasing store.
     @inline(__always)
     package func leave(_ line: Line) {
         atomicMemoryFence(ordering: .releasing)
@@ -54,12 +54,12 @@ package struct NearReaders {
 
     var now: UInt64 { epoch.pointee.load(ordering: .relaxed) }
 
-    /// Begins a new epoch. O(threads that ever read).
-    /// - Returns: what was unlinked in earlier epochs than this one cannot be seen by any reader.
+    /// Begins a new epoch, in O(threads that have ever read).
+    /// - Returns: The oldest epoch still in use. No reader can see anything that was unlinked in an earlier epoch.
     func advance() -> UInt64 {
         var oldest = epoch.pointee.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
         atomicMemoryFence(ordering: .sequentiallyConsistent)
-        // Thread n has line n modulo their count, so as long as there are few threads, most lines were never used.
+        // Thread n uses line n modulo `lineCount`, so with few threads most lines have never been used and can be skipped.
         for number in 0..<min(Self.lineCount, Int(peercache_thread_count()) + 1) {
             let seen = line(number).pointee.load(ordering: .acquiring)
             if seen != 0 { oldest = min(oldest, seen) }

@@ -9,25 +9,22 @@ internal import Glibc
 internal import Musl
 #endif
 
-/// One near copy: eight words, one cache line. Trivial, so that records move by copying words; whoever takes one out of a shard releases
-/// its object and frees its key.
+/// One near-cache entry, packed into the eight words of a cache line. The type is trivial, so that records can be moved by copying words.
+/// Code that removes a record from a shard must therefore release its object and free its key with `destroy()`.
 struct NearRecord {
     static let wordCount = 8
-    /// A key of at most so many bytes lies in the record; of a longer one word 6 holds the address.
+    /// Keys up to this length are stored inline. For a longer key, word 6 holds the address of a copy.
     static let inlineKeyBytesMax = 20
     static let keyBytesMax = Int(UInt16.max)
-    /// Some nine thousand years.
+    /// The latest possible expiry, which is about 9,000 years in milliseconds.
     static let expiresMax: UInt64 = 0xFFFF_FFFF_FFFF
 
-    /// Hash; object (holds one reference); epoch (16 bits) and expiry in milliseconds since 1970; stamp's clock; stamp's origin and cost; and
-    /// a ``Name``.
+    /// Word 0 is the hash, and word 1 a retained reference to the object. Word 2 has the 16-bit epoch and the expiry in monotonic
+    /// milliseconds. Word 3 is the stamp's clock, word 4 has its origin and the cost, and words 5 to 7 are a ``Name``.
     var words = SIMD8<UInt64>(repeating: 0)
 
-    /// Takes a reference to the object and copies the key.
-    /// - Parameters:
-    ///   - key: at most ``keyBytesMax`` bytes.
-    ///   - cost: at most `UInt32.max`.
-    ///   - expires: above ``expiresMax`` it counts as that.
+    /// Retains the object and copies the key, which must not exceed ``keyBytesMax`` bytes. `cost` is capped at `UInt32.max`, and `expires`
+    /// at ``expiresMax``.
     init(
         _ object: AnyObject, hash: UInt64, cache: UInt16, key bytes: UnsafeRawBufferPointer, cost: Int, stamp: Stamp, epoch: UInt16,
         expires: UInt64
@@ -46,7 +43,7 @@ struct NearRecord {
         (words[5], words[6], words[7]) = name.words
     }
 
-    /// A record that lies in a table. Under the shard's lock.
+    /// Copies a record from a table. The caller must hold the shard's lock.
     init(_ record: NearTable.Words) {
         for index in 0..<Self.wordCount { words[index] = record[index].load(ordering: .relaxed) }
     }
@@ -59,13 +56,13 @@ struct NearRecord {
     var epoch: UInt16 { UInt16(words[2] >> 48) }
     var clock: UInt64 { words[3] }
     var stamp: Stamp { Stamp(clock: words[3], origin: UInt32(truncatingIfNeeded: words[4])) }
-    /// Encoded bytes, key bytes and ``NearStore/overheadBytes``.
+    /// The size of the encoded value and the key, plus ``NearStore/overheadBytes``.
     var cost: Int { Int(words[4] >> 32) }
     var cache: UInt16 { UInt16(truncatingIfNeeded: words[5]) }
-    /// Low half of the hash: what the index knows of an entry. The high half chose the shard and the floor.
+    /// The lower half of the hash, which the index stores. The upper half selects the shard and the watermark.
     var tag: UInt32 { UInt32(truncatingIfNeeded: words[0]) }
 
-    /// Lets the object go and frees the key's own memory. Runs user code (`deinit`).
+    /// Releases the object, which may run user code in its `deinit`, and frees the key if it is not inline.
     func destroy() {
         if Int(UInt16(truncatingIfNeeded: words[5] >> 16)) > Self.inlineKeyBytesMax {
             UnsafeMutableRawPointer(bitPattern: UInt(words[6]))?.deallocate()
@@ -73,13 +70,14 @@ struct NearRecord {
         object?.release()
     }
 
-    /// Cache and key as the last three words of a record have them: cache, length of the key and its bytes from the 17th on; its first eight
-    /// bytes, or the address of its copy; eight more. Whole words, since a comparison of bytes that were just stored as words waits for them.
+    /// A cache index and key, packed into a record's last three words. The first word has the cache index, the key's length and key bytes
+    /// 16 to 19. The second has bytes 0 to 7 or the address of a long key, and the third has bytes 8 to 15. Names are compared as whole
+    /// words, because loading single bytes from words that were just stored stalls the CPU.
     struct Name {
         fileprivate(set) var words: (UInt64, UInt64, UInt64)
         private let key: UnsafeRawBufferPointer
 
-        /// - Parameter key: of more than ``NearRecord/inlineKeyBytesMax`` bytes nothing but the length is taken; it must outlive this value.
+        /// - Parameter key: It must outlive this value. If it exceeds ``NearRecord/inlineKeyBytesMax`` bytes, only its length is packed.
         @inline(__always)
         init(cache: UInt16, key: UnsafeRawBufferPointer) {
             self.key = key
@@ -90,7 +88,7 @@ struct NearRecord {
                 for index in 0..<count { words.1 |= UInt64(key[index]) << UInt64(8 &* index) }
                 return
             }
-            // What follows the first words is read with its end, so that nothing behind the key is touched.
+            // The last partial word is loaded backwards from the key's end, to avoid reading past it.
             words.1 = Self.word(key, at: 0)
             if count > 16 {
                 words.2 = Self.word(key, at: 8)
@@ -105,7 +103,7 @@ struct NearRecord {
             UInt64(littleEndian: key.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
         }
 
-        /// Whether the last three words of a record are of this cache and key.
+        /// Returns whether a record's last three words have this cache index and key.
         @inline(__always)
         func isEqual(_ tail: (UInt64, UInt64, UInt64)) -> Bool {
             guard tail.0 == words.0 else { return false }

@@ -1,29 +1,29 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// One part of the near store: what readers look at, and, in cache lines of their own, a lock and what only its holder touches.
+/// One shard of the near cache. The data that readers access is in separate cache lines from the lock and the writer's state.
 ///
-/// A writer makes the sequence odd, changes the table, and makes it even again; a reader that saw another number before than after looks
-/// again (a sequence lock, as in Boehm, "Can seqlocks get along with programming language memory models?", 2012).
+/// Reads use a sequence lock (Boehm, "Can seqlocks get along with programming language memory models?", 2012). A writer makes the sequence
+/// odd, changes the table, and makes it even again. A reader retries if the sequence changed during its lookup.
 struct NearShard {
     private static let stateOffset = 128 + (MemoryLayout<NearLock.Storage>.size + 15) & ~15
     static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
-    /// After this many second chances the hand takes the next record anyway: an insertion must not walk the whole shard.
+    /// After this many second chances, CLOCK ignores reference bits, so that an insertion does not scan the whole shard.
     private static let chancesMax = 64
-    /// A newcomer is not kept once the hand has passed this many records that are used more.
+    /// A new entry is rejected once the clock hand has passed this many records that are used more often.
     private static let rivalsMax = 8
 
-    /// Under the lock.
+    /// The state that the shard's lock protects.
     struct State {
         fileprivate(set) var count = 0
         fileprivate var hand = 0
         fileprivate var sweepPosition = 0
         fileprivate var sketch = NearSketch()
-        /// What was invalidated in each of this shard's part of the 4,096 ranges of hashes.
+        /// The watermarks of this shard's share of the 4,096 hash ranges.
         fileprivate let floors: UnsafeMutableBufferPointer<Floor>
     }
 
-    /// The highest stamp that was invalidated, and how often something was.
+    /// The invalidation watermark of a hash range, with the highest invalidated stamp and the number of invalidations.
     struct Floor {
         var stamp = Stamp.zero
         var raises: UInt32 = 0
@@ -44,7 +44,7 @@ struct NearShard {
         state.initialize(to: State(floors: floors))
     }
 
-    /// The caller has taken all records.
+    /// Frees the shard's memory. The caller must already have removed all records.
     func destroy() {
         table.deallocate()
         state.pointee.floors.deallocate()
@@ -59,11 +59,11 @@ struct NearShard {
     private(set) var table: NearTable {
         get {
             let address = (base + 8).assumingMemoryBound(to: Atomic<UInt64>.self).pointee.load(ordering: .acquiring)
-            return NearTable(at: UnsafeMutableRawPointer(bitPattern: UInt(address)).unsafelyUnwrapped)  // set by `initialize`
+            return NearTable(at: UnsafeMutableRawPointer(bitPattern: UInt(address)).unsafelyUnwrapped)  // `initialize` has set it.
         }
         nonmutating set {
             (base + 8).assumingMemoryBound(to: Atomic<UInt64>.self).pointee
-                .store(UInt64(UInt(bitPattern: newValue.base)), ordering: .releasing)  // whoever sees it sees what it is filled with
+                .store(UInt64(UInt(bitPattern: newValue.base)), ordering: .releasing)  // This also publishes the table's contents.
         }
     }
     var lock: NearLock { NearLock(at: base + 128) }
@@ -71,7 +71,7 @@ struct NearShard {
 
     // MARK: Reading
 
-    /// Looks without the lock; call it between a reader's enter and leave.
+    /// Looks up a key without the lock. Call it between `NearReaders.enter()` and `leave(_:)`.
     @inline(__always)
     func look(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> NearTable.Look {
         let before = sequence.pointee.load(ordering: .acquiring)
@@ -86,7 +86,7 @@ struct NearShard {
 
     var count: Int { state.pointee.count }
 
-    /// Where a key's record lies, current or not.
+    /// Returns the position of a key's record, even if the record has expired or is stale.
     func position(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Int? {
         if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUndisturbed: { true }) {
             return position
@@ -94,12 +94,12 @@ struct NearShard {
         return nil
     }
 
-    /// Where a record of this hash lies that is older than the stamp.
+    /// Returns the position of a record that has this hash and is older than `stamp`.
     func position(hash: UInt64, below stamp: Stamp) -> Int? { table.find(hash: hash, below: stamp) }
 
     func record(_ position: Int) -> NearRecord { NearRecord(table.record(position)) }
 
-    /// - Parameter range: number of the range of hashes within this shard.
+    /// - Parameter range: The index of the hash range within this shard.
     func floor(range: Int) -> Floor { state.pointee.floors[range & (state.pointee.floors.count - 1)] }
 
     func raiseFloor(range: Int, to stamp: Stamp) {
@@ -108,12 +108,12 @@ struct NearShard {
         state.pointee.floors[index].stamp = max(state.pointee.floors[index].stamp, stamp)
     }
 
-    /// As if nothing had been invalidated.
+    /// Resets the stamps of all watermarks.
     func forgetFloors() {
         for index in 0..<state.pointee.floors.count { state.pointee.floors[index].stamp = .zero }
     }
 
-    /// Counts a use of a key and says how often it was used of late.
+    /// Counts a use of a key and returns an estimate of its recent uses.
     func use(hash: UInt64) -> UInt8 {
         state.pointee.sketch.add(hash)
         return state.pointee.sketch.estimate(hash)
@@ -121,7 +121,7 @@ struct NearShard {
 
     func estimate(hash: UInt64) -> UInt8 { state.pointee.sketch.estimate(hash) }
 
-    /// Adds a record of a key that is not there. What had to go is appended to `out`.
+    /// Adds a record for a key that has none. Displaced records and replaced tables are appended to `out`.
     func insert(_ record: NearRecord, out: inout NearRetired) {
         if count >= table.recordsMax { grow(out: &out) }
         changing {
@@ -129,7 +129,7 @@ struct NearShard {
                 table.put(record, at: count)
                 state.pointee.count += 1
             } else {
-                // All slots within reach are taken: take over the last of them together with its record.
+                // All slots in the probe sequence are occupied, so replace the record in the last one.
                 let position = table.displace(record.tag)
                 out.records.append(self.record(position))
                 table.put(record, at: position)
@@ -137,7 +137,7 @@ struct NearShard {
         }
     }
 
-    /// Takes a record out. Positions of this shard are void afterwards.
+    /// Removes a record. This invalidates all positions in the shard.
     func remove(_ position: Int, out: inout NearRetired) {
         let removed = record(position)
         changing {
@@ -149,8 +149,8 @@ struct NearShard {
 
     enum Eviction { case evicted, empty, rivalled }
 
-    /// CLOCK: takes out the record under the hand, unless it was hit since the hand last passed or was used more often than the newcomer
-    /// (the admission of TinyLFU: Einziger, Friedman and Manes, 2017).
+    /// Evicts one record with the CLOCK algorithm. A record is skipped if it was hit since the hand last passed it, or if it is used more
+    /// often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
     func evict(forUse frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
         guard count > 0 else { return .empty }
         var chances = 0, rivals = 0
@@ -176,14 +176,14 @@ struct NearShard {
         }
     }
 
-    /// Looks at the next `budget` records and removes those that are not current. True: the end was reached.
+    /// Examines the next `budget` records and removes those that are no longer valid. Returns whether it reached the end.
     func sweep(_ budget: inout Int, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Bool {
         while budget > 0, state.pointee.sweepPosition < count {
             budget -= 1
             if isCurrent(record(state.pointee.sweepPosition)) {
                 state.pointee.sweepPosition += 1
             } else {
-                remove(state.pointee.sweepPosition, out: &out)  // another record has moved to this position
+                remove(state.pointee.sweepPosition, out: &out)  // Another record moves into this position.
             }
         }
         guard state.pointee.sweepPosition >= count else { return false }
@@ -191,7 +191,7 @@ struct NearShard {
         return true
     }
 
-    /// Leaves the shard empty but for its floors.
+    /// Removes all records, but keeps the watermarks.
     func removeAll(out: inout NearRetired) {
         out.records.reserveCapacity(out.records.count + count)
         for position in 0..<count { out.records.append(record(position)) }
@@ -200,7 +200,7 @@ struct NearShard {
         (state.pointee.count, state.pointee.hand, state.pointee.sweepPosition) = (0, 0, 0)
     }
 
-    /// Runs `body` with the sequence odd.
+    /// Runs `body` as a write section of the sequence lock.
     private func changing(_ body: () -> Void) {
         let before = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(before &+ 1, ordering: .relaxed)
@@ -209,7 +209,7 @@ struct NearShard {
         sequence.pointee.store(before &+ 2, ordering: .releasing)
     }
 
-    /// Moves the last record into a gap. With the sequence odd, or in a table that nobody sees.
+    /// Moves the last record into a gap. Call this only inside a write section, or on a table that has not been published.
     private func fill(_ position: Int) {
         state.pointee.count -= 1
         guard position != count else { return }
@@ -224,7 +224,7 @@ struct NearShard {
         out.tables.append(old)
         changing {
             table = larger
-            // From the end: the last record, which fills a gap, has its slot by then.
+            // Iterate backwards, so that the last record already has an index slot when it is moved into a gap.
             for position in (0..<count).reversed() where !table.place(record(position).tag, position: position) {
                 out.records.append(record(position))
                 fill(position)

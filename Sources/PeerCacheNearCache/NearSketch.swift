@@ -1,8 +1,7 @@
-/// How often keys were used of late, by hash: the count-min sketch of TinyLFU (Einziger, Friedman and Manes, 2017). Four of the sixteen 4-bit
-/// counters that each record brings are raised for a use; they saturate at 15, and after ten uses per record all are halved, so that what was
-/// popular once makes room.
+/// Estimates how often each key was used recently, for admission to the near cache (TinyLFU: Einziger, Friedman and Manes, 2017).
 ///
-/// Eight bytes for each record that fits the shard's table. Its owner deallocates it.
+/// This count-min sketch has sixteen 4-bit counters, or 8 bytes, for each record that fits the shard's table. A use increments four
+/// counters, which saturate at 15. After ten uses per record, all are halved, so that old popularity fades. The owner must deallocate it.
 struct NearSketch {
     private var words: UnsafeMutableBufferPointer<UInt64>
     private var additions = 0
@@ -17,11 +16,11 @@ struct NearSketch {
         return words
     }
 
-    /// - Parameter records: a power of two. O(records).
+    /// Grows the sketch in O(`records`). The number of records must be a power of two.
     mutating func grow(toRecords records: Int) {
         guard records > words.count else { return }
         let larger = Self.allocate(records)
-        // A word of the larger sketch begins with the counts of the one that it was split from.
+        // Each new word starts with the counts of the word that it was split from.
         for index in 0..<records { larger[index] = words[index & (words.count - 1)] }
         words.deallocate()
         words = larger
@@ -39,7 +38,7 @@ struct NearSketch {
         for index in words.indices { words[index] = words[index] >> 1 & 0x7777_7777_7777_7777 }
     }
 
-    /// 0...15; at least the uses since the last halving.
+    /// Returns an estimate in `0...15`, which saturates but never undercounts the uses since the last halving.
     func estimate(_ hash: UInt64) -> UInt8 {
         var mixed = Self.mixed(hash), lowest: UInt64 = 15
         for _ in 0..<4 {
@@ -52,7 +51,7 @@ struct NearSketch {
     private static func mixed(_ hash: UInt64) -> UInt64 { hash &* 0x9E37_79B9_7F4A_7C15 }
 
     private func counter(_ mixed: inout UInt64) -> (index: Int, shift: UInt64) {
-        // The finalizer's step of SplitMix64 for each row.
+        // Each row applies one step of the SplitMix64 finalizer.
         mixed = (mixed ^ mixed >> 31) &* 0xBF58_476D_1CE4_E5B9
         return (Int(truncatingIfNeeded: mixed >> 24) & (words.count - 1), (mixed >> 60) &* 4)
     }

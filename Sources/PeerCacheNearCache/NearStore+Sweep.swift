@@ -4,13 +4,11 @@ internal import Synchronization
 extension NearStore {
     private static let sweepPerLock = 256
 
-    /// Looks at the next entries in turn and drops those that are expired or below their cache's floor.
-    /// - Parameters:
-    ///   - nowMilliseconds: by a monotonic clock.
-    ///   - entriesMax: how many to look at; the next call goes on from there. Every entry is met at least once in as many calls as
-    ///     the store has entries / `entriesMax`, but for those that move while others are removed.
-    /// - Returns: how many were dropped.
-    /// - Complexity: O(`entriesMax`), at most 256 under one lock.
+    /// Examines the next `entriesMax` entries, and drops those that are expired, stale or cleared. Returns how many it dropped.
+    ///
+    /// Each call resumes where the last one stopped, so repeated calls visit every entry, except those that a removal moves meanwhile.
+    /// - Parameter nowMilliseconds: The time on the monotonic clock.
+    /// - Complexity: O(`entriesMax`). The lock is released after at most 256 entries.
     @discardableResult
     package func sweep(nowMilliseconds: UInt64, entriesMax: Int) -> Int {
         var budget = entriesMax, dropped = 0, shardsLeft = shardCount
@@ -29,15 +27,15 @@ extension NearStore {
             budget -= given - slice
             if isAtEnd {
                 shardsLeft -= 1
-                // Another sweep may have gone on already.
+                // A concurrent sweep may already have advanced the cursor.
                 _ = sweepShard.compareExchange(expected: index, desired: index &+ 1, ordering: .relaxed)
             }
         }
         return dropped
     }
 
-    /// Drops everything; floors stay. Copies stored meanwhile by other threads may survive.
-    /// - Complexity: O(entries), one shard under a lock at a time.
+    /// Drops all entries, but keeps the watermarks. Entries that other threads insert concurrently may survive.
+    /// - Complexity: O(entries), locking one shard at a time.
     package func removeAll() {
         for index in 0..<shardCount {
             let shard = shard(at: index)
@@ -50,7 +48,7 @@ extension NearStore {
         }
     }
 
-    /// As if made anew, for a peer whose clock goes back. Answers that are on their way are not kept. O(entries + slots).
+    /// Resets the store after the peer's clock has moved backwards, in O(entries + slots). Responses still in flight will not be cached.
     package func startOver() {
         suspect(Slot.all)
         for index in 0..<shardCount {
@@ -63,6 +61,6 @@ extension NearStore {
         removeAll()
     }
 
-    /// What is held. The parts are read one after the other.
+    /// The current entry count and cost. The two are not read atomically together.
     package var usage: Usage { Usage(entries: entries.load(ordering: .relaxed), cost: cost.load(ordering: .relaxed)) }
 }

@@ -2,16 +2,16 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension NearStore {
-    /// What became of an insertion.
+    /// The result of an insertion.
     package enum Insertion: Sendable, Hashable {
         case stored
-        /// The copy is older than what is held, than an invalidation, or than its cache's floor. Nothing was changed.
+        /// The value is older than the cached entry, an invalidation or a clear of its cache. Nothing has changed.
         case superseded
-        /// Too large, expired, used less than what would have to go (others may have gone before that showed), or no room could be made. An older copy of the key is gone all the same: it must not outlive a newer one.
+        /// The value is too large, has expired, was not admitted, or found no room. Other entries may already have been evicted. The key's
+        /// previous entry is removed anyway, because it is now stale.
         case notStored
     }
 
-    /// One key's part of an insertion.
     private struct Key {
         var hash: UInt64
         var cache: UInt16
@@ -20,22 +20,22 @@ extension NearStore {
 
     private enum Attempt {
         case done(Insertion)
-        /// The key's shard has nothing it should give up.
+        /// Room must be made by evicting from another shard.
         case needsRoom
     }
 
-    /// Stores a copy, evicting others if there is no room. A copy with the stamp that is held replaces it: its expiry may be new.
+    /// Stores an object, and evicts other entries if necessary. An entry with the same stamp is replaced, because its expiry may differ.
     /// - Parameters:
-    ///   - key: at most 65,535 bytes.
-    ///   - encodedBytes: size of the encoded value; the entry is charged this, the key, and ``overheadBytes``.
-    ///   - expires: by the clock of `nowMilliseconds`; `UInt64.max` for never.
-    ///   - nowMilliseconds: by a monotonic clock.
-    ///   - token: ``token(hash:cache:)`` from before the owner was asked. If nothing was invalidated in the range since, the copy cannot be older
-    ///     than what was, and the floor does not count; without it, floors would refuse old entries of rarely written keys for ever. If the
-    ///     slot became suspect since, so is the copy.
-    ///   - isWrite: a write of this process, which is let in whatever it displaces. A read is only if its key is used at least as often as
-    ///     what would have to go, so that a scan over cold keys does not flush the store.
-    /// - Complexity: O(1) and one eviction per entry that has to go, at most 64 under one lock. Allocates.
+    ///   - key: The key, which is not stored if it exceeds 65,535 bytes.
+    ///   - encodedBytes: The size of the encoded value. The entry's cost is this plus the key's length and ``overheadBytes``.
+    ///   - expires: The expiry on the same clock as `nowMilliseconds`, or `UInt64.max` for none.
+    ///   - nowMilliseconds: The time on the monotonic clock.
+    ///   - token: The result of ``token(hash:cache:)`` from before the request to the owner. If the key's hash range has had no
+    ///     invalidation since, its watermark is ignored. Otherwise watermarks would reject the old stamps of rarely written keys forever.
+    ///     If the slot has been marked as possibly stale since, the value is rejected.
+    ///   - isWrite: Whether this process wrote the value, which is then always admitted. A value that was read is only admitted if its key
+    ///     is used at least as often as the victim's, so that a scan of cold keys does not flush the store.
+    /// - Complexity: O(1) plus the evictions, of which at most 64 happen without releasing the lock. This method allocates.
     package func insert(
         _ object: AnyObject, hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, encodedBytes: Int, stamp: Stamp, expires: UInt64,
         nowMilliseconds: UInt64, token: Token? = nil, isWrite: Bool = false
@@ -45,7 +45,7 @@ extension NearStore {
         let key = Key(hash: hash, cache: cache, bytes: key)
         var out = NearRetired()
         var result = Insertion.notStored
-        // Other threads may take the room that was made: try again, but not forever.
+        // Other threads may take the room that was freed, so retry a bounded number of times.
         for round in 0..<4096 {
             let (attempt, frequency) = attempt(
                 object, key, charge: charge, stamp: stamp, expires: expires, nowMilliseconds: nowMilliseconds, token: token,
@@ -100,14 +100,14 @@ extension NearStore {
         return (.needsRoom, frequency)
     }
 
-    /// What an answer on its way must be judged by.
+    /// A snapshot of a key's invalidation state. An insertion uses it to detect invalidations that happened while a request was in flight.
     package struct Token: Sendable, Hashable {
         fileprivate let raises: UInt32
         fileprivate let epoch: UInt16
     }
 
-    /// Changes with every invalidation in the key's range of hashes and every suspicion of its slot or cache. Take it before asking the owner, give it
-    /// to ``insert(_:hash:cache:key:encodedBytes:stamp:expires:nowMilliseconds:token:isWrite:)``.
+    /// Returns a token that changes whenever the key's hash range is invalidated or its slot or cache may be stale. Get it before sending
+    /// the request, and pass it to ``insert(_:hash:cache:key:encodedBytes:stamp:expires:nowMilliseconds:token:isWrite:)``.
     package func token(hash: UInt64, cache: UInt16) -> Token {
         let shard = shard(of: hash)
         shard.lock.lock()
@@ -115,11 +115,10 @@ extension NearStore {
         return Token(raises: shard.floor(range: floorRange(of: hash)).raises, epoch: UInt16(epoch(of: hash, in: cache)))
     }
 
-    /// Drops the copy of a key if it is older than `stamp`, and sees to it that no older one is stored from now on.
+    /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
     ///
-    /// The floor is shared with the other keys of 1/4,096 of the hashes: their copies stay, but older ones of them are refused as well.
-    /// - Returns: whether a copy was dropped.
-    /// - Complexity: O(1).
+    /// All keys in the same 1/4,096 of the hashes share the watermark. Their entries stay, but their older values are also rejected.
+    /// - Returns: Whether an entry was dropped.
     @discardableResult
     package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
         var out = NearRetired()
@@ -134,8 +133,8 @@ extension NearStore {
         return !out.isEmpty
     }
 
-    /// As ``invalidate(hash:cache:key:upTo:)`` for whatever key has this hash: what another peer says comes without the key.
-    /// - Returns: copies that were dropped, rarely more than one.
+    /// Like ``invalidate(hash:cache:key:upTo:)`` for any key with this hash, because invalidations from other peers omit the key.
+    /// - Returns: The number of dropped entries, which is rarely more than one.
     @discardableResult
     package func invalidate(hash: UInt64, upTo stamp: Stamp) -> Int {
         var out = NearRetired()
@@ -150,17 +149,17 @@ extension NearStore {
     }
 }
 
-// MARK: Room
+// MARK: Capacity and eviction
 
 extension NearStore {
     private static let evictionsPerLock = 64
 
-    /// One entry may have an eighth of the room, else a single insertion would empty the store.
+    /// Returns whether an entry is small enough. It may take an eighth of the limit, so that one insertion cannot empty the store.
     private func isAllowed(_ charge: Int) -> Bool {
         charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
     }
 
-    /// Takes room for one entry, or none at all: the bounds hold at every moment.
+    /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
     private func reserve(_ charge: Int) -> Bool {
         guard Self.add(1, to: entries, max: limits.entriesMax) else { return false }
         if Self.add(charge, to: cost, max: limits.costMax) { return true }
@@ -178,19 +177,19 @@ extension NearStore {
         }
     }
 
-    /// Whether a shard has at least the average number of entries. One that has fewer takes from the others, so that all become equal and a
-    /// store for few entries is not split into shards for none.
+    /// Returns whether a shard has at least the average number of entries. Smaller shards evict from the others, which balances the shards
+    /// and lets a store with fewer entries than shards work.
     private func isRich(_ shard: NearShard) -> Bool {
         shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
     }
 
-    /// Takes a record out of a locked shard.
+    /// Removes a record. The caller must hold the shard's lock.
     func remove(_ position: Int, from shard: NearShard, out: inout NearRetired) {
         shard.remove(position, out: &out)
         if let removed = out.records.last { uncount(removed) }
     }
 
-    /// Evicts one entry of a locked shard.
+    /// Evicts one entry. The caller must hold the shard's lock.
     private func evict(
         from shard: NearShard, forUse frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired
     ) -> NearShard.Eviction {
@@ -200,8 +199,8 @@ extension NearStore {
         return eviction
     }
 
-    /// Evicts one entry of the next shard in turn that has any. False: there is none, or it is used more than the newcomer. No shard may be
-    /// locked by the caller.
+    /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty or the victims are used more
+    /// often than the new entry. The caller must not hold any shard's lock.
     private func evictElsewhere(forUse frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
         for _ in 0..<shardCount {
             let shard = shard(at: victim.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
@@ -219,17 +218,16 @@ extension NearStore {
     }
 }
 
-// MARK: Letting go
+// MARK: Reclamation
 
 extension NearStore {
-    /// Waits for readers that the system holds up at most so often, and only when what they may still see costs more than this part of the
-    /// limit.
+    /// A writer yields to preempted readers at most this many times, and only while retired entries exceed 1/`limboPart` of the limit.
     private static let waitsMax = 32
     private static let limboPart = 16
 
-    /// Destroys what was unlinked as soon as no reader can see it: now, if nobody reads, else with a later call. Runs user code (`deinit`): no
-    /// lock may be held.
-    /// - Parameter mayWait: whether the caller can bear to stand still for a moment; an event loop cannot.
+    /// Destroys unlinked entries once no reader can see them, either now or in a later call. The caller must not hold a lock, because this
+    /// may run user code in `deinit`.
+    /// - Parameter mayWait: Whether the caller may block briefly. Pass `false` on an event loop.
     func retire(_ retired: NearRetired, mayWait: Bool = true) {
         if !retired.isEmpty {
             limbo.withLock { $0.append((readers.now, retired)) }
@@ -250,7 +248,7 @@ extension NearStore {
         let free = limbo.withLock { limbo in
             guard !limbo.isEmpty else { return [NearRetired]() }
             let oldest = readers.advance()
-            // In order of their epochs, as they were appended under this lock.
+            // The list is sorted by epoch, because each epoch was read under this lock.
             let count = limbo.firstIndex { $0.epoch >= oldest } ?? limbo.count
             let free = limbo.prefix(count).map(\.retired)
             limbo.removeFirst(count)

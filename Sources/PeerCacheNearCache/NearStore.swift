@@ -1,66 +1,68 @@
+// PeerCacheNearCache keeps decoded objects in the process that reads them, so that a repeated read needs no request and no decoding.
+// Callers use `NearStore`, which divides the keys among `NearShard`s. Each shard has a `NearTable` of `NearRecord`s. Reads are lock-free,
+// and `NearReaders` defers the release of removed objects until no reader can see them.
+
 package import PeerCacheCore
 internal import Synchronization
 
-/// Decoded objects for the keys this process uses, whoever owns them.
+/// The near cache of a process. It stores decoded objects for the keys that the process uses, whichever peer owns them.
 ///
-/// Knows no key or value type and reads no clock. Everything may be called from any thread. A hit takes no lock and counts no reference of
-/// store, cache or object. Objects that leave the store are released outside its locks, because their `deinit` is user code and may call
-/// the store.
+/// The store is thread-safe and type-erased, and it reads no clock. A hit takes no lock and does no reference counting. Removed objects are
+/// released outside the locks, because their `deinit` is user code that may call the store.
 ///
-/// What is current is decided by the owner; the store only makes sure that a copy which was invalidated here does not come back with an
-/// answer that was on its way meanwhile. When this process may have missed what an owner said, all copies of a slot become
-/// suspect at once and are misses: each carries the epoch of its slot at the time when the owner was asked.
-package final class NearStore: @unchecked Sendable {  // all state is behind the shards' locks or atomic
-    /// Charged for every entry besides its encoded value and its key: record, index, mark, sketch. Key allocation and object header go with
-    /// the estimate that the encoded size is.
+/// The owner of a key decides which value is current. This store only ensures that a response that was in flight cannot restore an
+/// invalidated value. Each entry also records its slot's epoch from the time of the request. If the process may have missed an
+/// invalidation, it increments the epoch, which turns all entries of the slot into misses at once.
+package final class NearStore: @unchecked Sendable {  // All state is atomic or protected by a lock.
+    /// The bytes charged per entry for its record, index slot, reference bit and sketch counters. The key's allocation and the object's
+    /// header are not charged separately, because the encoded size is only an estimate of the object's size anyway.
     package static let overheadBytes = 96
-    /// Ranges of hashes that share a floor.
+    /// The number of hash ranges, each of which has one invalidation watermark.
     static let floorCount = 4096
-    /// Cache indices are below this.
     static let cachesMax = 4096
 
-    /// How much the store may hold.
+    /// The capacity of a near cache.
     package struct Limits: Sendable, Hashable {
-        /// 0...2,147,483,647; 0 keeps nothing.
+        /// The maximum number of entries, up to `Int32.max`. Zero disables the store.
         package var entriesMax: Int
-        /// In bytes, as charged: encoded value, key, and ``NearStore/overheadBytes``. An estimate of the objects' size. One entry may have 1/8.
+        /// The maximum total of the encoded values, the keys and ``NearStore/overheadBytes``, in bytes. One entry may take an eighth.
         package var costMax: Int
 
-        /// Clamps to the allowed ranges.
+        /// Creates limits, and clamps them to the allowed ranges.
         package init(entriesMax: Int, costMax: Int) {
             self.entriesMax = min(max(0, entriesMax), Int(Int32.max))
             self.costMax = max(0, costMax)
         }
     }
 
-    /// What the store holds.
+    /// The current size of a near cache.
     package struct Usage: Sendable, Hashable {
         package var entries = 0
-        /// In bytes, as charged.
+        /// The total cost of the entries in bytes.
         package var cost = 0
     }
 
     let shardBits: Int
     private let base: UnsafeMutableRawPointer
-    /// For each cache the clock of its floor: copies at or below it are misses.
+    /// The clock up to which each cache has been cleared. Entries at or below it are misses.
     let cacheFloors: UnsafeMutablePointer<Atomic<UInt64>>
-    /// By slot, and by cache: the epoch of a copy is the sum. A copy of another epoch is a miss. The number repeats after 65,536 changes; by then a
-    /// sweep has removed the copy.
+    /// The epochs of the slots and of the caches. An entry records the sum of the two, and is a miss once that sum has changed. The sum
+    /// wraps around after 65,536 changes, but by then a sweep has removed the entry.
     private let epochs: UnsafeMutablePointer<Atomic<UInt16>>
     private let cacheEpochs: UnsafeMutablePointer<Atomic<UInt16>>
     package let readers = NearReaders()
-    /// What was unlinked while a reader might see it, with its epoch; what that costs, and whether there is any.
+    /// The unlinked entries that a reader may still see, with the reclamation epoch in which they were unlinked.
     let limbo = Lock<[(epoch: UInt64, retired: NearRetired)]>([])
     let limboCost = Atomic<Int>(0)
     let isLimboEmpty = Atomic<Bool>(true)
     let limits: Limits
     let entries = Atomic<Int>(0), cost = Atomic<Int>(0)
-    /// The shard that gives up an entry next when the inserting one is poor.
+    /// The next shard to evict from when the inserting shard has fewer entries than average.
     let victim = Atomic<Int>(0)
     let sweepShard = Atomic<Int>(0)
 
-    /// - Parameter shards: rounded up to a power of two, 1...256. Two writers in the same shard wait for each other; with fewer than some 16
-    ///   entries to a shard CLOCK has no choice left.
+    /// - Parameter shards: The shard count, rounded up to a power of two in `1...256`. More shards reduce contention between writers, but
+    ///   CLOCK needs about 16 entries per shard to choose good victims.
     package init(limits: Limits, shards: Int = 16) {
         var bits = 0
         while 1 << bits < min(max(1, shards), 256) { bits += 1 }
@@ -77,7 +79,7 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
     }
 
     deinit {
-        // Nobody reads any more, so everything goes now.
+        // There are no readers left, so everything can be destroyed immediately.
         removeAll()
         for (_, retired) in limbo.withLock({ $0 }) { retired.destroy() }
         for index in 0..<shardCount { shard(at: index).destroy() }
@@ -90,23 +92,23 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
 
     // MARK: Reading
 
-    /// A copy that was found. Valid until ``leave(_:line:)``, which must follow soon.
+    /// An entry that a lookup found. It is valid until ``leave(_:line:)``, which the caller must call promptly.
     package struct Hit {
         package let object: UnsafeRawPointer
-        /// Milliseconds of the monotonic clock.
+        /// The expiry in milliseconds on the monotonic clock.
         package let expires: UInt64
-        /// Of the copy's stamp.
+        /// The clock of the entry's stamp.
         package let clock: UInt64
-        /// Nil: the object has been retained instead.
+        /// The reader's line, or `nil` if the lookup took the lock and retained the object instead.
         package let line: NearReaders.Line?
     }
 
-    /// Finds the copy of a key and keeps it in place until ``leave(_:line:)``. Nil when there is none that is current.
+    /// Finds a key's entry and keeps its object alive until ``leave(_:line:)``. Returns `nil` if the key has no valid entry.
     /// - Parameters:
-    ///   - hash: the key's hash under its cache's secret.
-    ///   - cache: equal bytes in two caches are two keys.
-    ///   - nowMilliseconds: by a monotonic clock.
-    /// - Complexity: O(1), at most 64 probes. No lock, unless writers disturb three looks in a row; no allocation.
+    ///   - hash: The key's hash under its cache's secret.
+    ///   - cache: The cache index. Equal keys in different caches are separate entries.
+    ///   - nowMilliseconds: The time on the monotonic clock.
+    /// - Complexity: O(1), with at most 64 probes and no allocation. It falls back to the lock if writers interrupt three attempts.
     @inline(__always)
     package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> Hit? {
         guard let line = readers.enter() else { return enterByLock(hash, cache, key, nowMilliseconds) }
@@ -121,7 +123,7 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
                     readers.leave(line)
                     return nil
                 }
-                // A look first: a store would take the line from the other readers at every hit.
+                // Load first, because a store on every hit would invalidate the cache line for all other readers.
                 if mark.pointee.load(ordering: .relaxed) == 0 { mark.pointee.store(1, ordering: .relaxed) }
                 return Hit(object: object, expires: expires, clock: clock, line: line)
             case .missing:
@@ -153,7 +155,7 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
     /// Takes over a reference to an object outside the store, and releases it once no reader of ``readers`` can see the object.
     package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
 
-    /// The copy of a key, or nil when there is none that is current. For callers that are not in a hurry: it counts references.
+    /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
     package func object(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> AnyObject? {
         guard let hit = enter(hash: hash, cache: cache, key: key, nowMilliseconds: nowMilliseconds) else { return nil }
         let object = Unmanaged<AnyObject>.fromOpaque(hit.object).retain()
@@ -161,43 +163,43 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
         return object.takeRetainedValue()
     }
 
-    /// Neither expired nor suspect nor at or below its cache's floor.
+    /// Returns whether a record is valid, which means that it has not expired, been marked as possibly stale, or been cleared.
     @inline(__always)
     func isCurrent(_ record: NearRecord, nowMilliseconds: UInt64) -> Bool {
         record.expires > nowMilliseconds && record.clock > cacheFloor(record.cache)
             && UInt64(record.epoch) == epoch(of: record.hash, in: record.cache)
     }
 
-    // MARK: Suspicion
+    // MARK: Missed invalidations
 
-    /// - Parameter cache: below ``cachesMax``; others have a floor that lets nothing in.
+    /// Returns a key's current epoch. Cache indices from ``cachesMax`` on need none, because their watermark rejects all entries.
     @inline(__always)
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
         let ofCache = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
         return UInt64(epochs[Slot(hash: hash).index].load(ordering: .relaxed) &+ ofCache)
     }
 
-    /// Makes every copy of these slots a miss, also those that are asked for now and come later. They keep their room until a sweep or an
-    /// eviction meets them. O(slots).
+    /// Turns all entries of these slots into misses, in O(slots), and rejects the responses that are still in flight. The entries keep
+    /// their memory until they are swept or evicted.
     package func suspect(_ slots: some Sequence<Slot>) {
         for slot in slots { epochs[slot.index].wrappingAdd(1, ordering: .releasing) }
     }
 
-    /// The same for every copy of a cache. O(1).
+    /// Like `suspect(_:)` for all entries of a cache, in O(1).
     package func suspect(cache: UInt16) {
         if Int(cache) < Self.cachesMax { cacheEpochs[Int(cache)].wrappingAdd(1, ordering: .releasing) }
     }
 
-    // MARK: Floors of caches
+    // MARK: Cache watermarks
 
-    /// Only the clock of the stamp: a copy of the same moment from another origin is a miss too, which does no harm.
+    /// Returns the clock up to which a cache was cleared. Ignoring the stamp's origin can only cause a harmless extra miss.
     @inline(__always)
     func cacheFloor(_ cache: UInt16) -> UInt64 {
         Int(cache) < Self.cachesMax ? cacheFloors[Int(cache)].load(ordering: .relaxed) : .max
     }
 
-    /// Makes every copy of a cache a miss whose stamp is `stamp` or lower, and refuses such copies from now on. They keep their room until
-    /// a sweep or an eviction meets them. A lower stamp than before changes nothing. O(1).
+    /// Clears a cache in O(1). Entries at or below `stamp` become misses, and such values are rejected from now on. The entries keep their
+    /// memory until they are swept or evicted. The watermark never decreases.
     package func raiseCacheFloor(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
         cacheFloors[Int(cache)].max(stamp.clock, ordering: .relaxed)
@@ -210,27 +212,27 @@ package final class NearStore: @unchecked Sendable {  // all state is behind the
     @inline(__always)
     func shard(at index: Int) -> NearShard { NearShard(at: base + index &* NearShard.stride) }
 
-    /// By the top bits of the hash, which also choose the floor; the index uses the low half.
+    /// Returns a key's shard. The top bits of the hash select the shard and the watermark, and the index uses the lower half.
     @inline(__always)
     func shard(of hash: UInt64) -> NearShard { shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits)))) }
 
-    /// Which floor of its shard a hash has: the next of the top 12 bits.
+    /// Returns the index of a key's watermark within its shard. It consists of the hash's top 12 bits, without the shard bits.
     func floorRange(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.floorCount >> shardBits - 1) }
 }
 
-/// Records and tables that were unlinked.
+/// Memory that a writer has unlinked, and that must not be destroyed until no lock-free reader can see it.
 struct NearRetired {
     var records: [NearRecord] = []
     var tables: [NearTable] = []
-    /// With a reference each: what was replaced elsewhere, and is read in the same way.
+    /// Retained objects from outside the store that are protected by the same reclamation scheme.
     var objects: [Unmanaged<AnyObject>] = []
 
     var isEmpty: Bool { records.isEmpty && tables.isEmpty && objects.isEmpty }
 
-    /// In bytes, as charged.
+    /// The total cost of the records in bytes.
     var cost: Int { records.reduce(0) { $0 + $1.cost } }
 
-    /// Runs user code (`deinit`): no lock may be held.
+    /// Frees everything. The caller must not hold a lock, because this may run user code in `deinit`.
     func destroy() {
         for record in records { record.destroy() }
         for table in tables { table.deallocate() }

@@ -1,14 +1,14 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Index and records of one shard in one block of memory, at most half full. Readers look at it while a writer changes it, so every word is
-/// atomic; a shard that grows makes a new block and retires the old one.
+/// The hash index and the records of one shard, in a single allocation. All words are atomic, because readers race with the writer. To
+/// grow, a shard builds a new table and retires the old one.
 ///
-/// The index has 8-byte slots (tag, position of the record + 1; 0: empty) with linear probing.
+/// The index uses linear probing and is at most half full. Each 8-byte slot has a tag and the record's position plus 1, or is zero.
 struct NearTable {
     typealias Words = UnsafeMutablePointer<Atomic<UInt64>>
 
-    /// A lookup gives up after this many slots and an insertion displaces a record instead: keys of one hash cost the others nothing.
+    /// Lookups stop after this many slots, and insertions then displace a record, so that colliding keys cannot slow down other keys.
     static let probesMax = 64
     static let slotsMin = 32
     private static let headerBytes = 64
@@ -18,12 +18,12 @@ struct NearTable {
     @inline(__always)
     init(at base: UnsafeMutableRawPointer) { self.base = base }
 
-    /// - Parameter slotCount: a power of two, at least ``slotsMin``.
+    /// - Parameter slotCount: A power of two that is at least ``slotsMin``.
     init(slotCount: Int) {
         let records = slotCount / 2
         let bytes = Self.headerBytes + records * NearRecord.wordCount * 8 + slotCount * 8 + records
         base = .allocate(byteCount: bytes, alignment: 64)
-        // Zero bytes are zero atomics.
+        // Zeroed memory is a valid representation of atomics with the value zero.
         base.initializeMemory(as: UInt8.self, repeating: 0, count: bytes)
         base.storeBytes(of: slotCount, as: Int.self)
     }
@@ -37,7 +37,7 @@ struct NearTable {
     @inline(__always)
     var recordsMax: Int { slotCount / 2 }
 
-    /// The words of a record. First, so that each has a cache line of its own.
+    /// Returns the words of a record. Records come first in the table, so that each is aligned to a cache line.
     @inline(__always)
     func record(_ position: Int) -> Words {
         (base + (Self.headerBytes &+ position &* (NearRecord.wordCount &* 8))).assumingMemoryBound(to: Atomic<UInt64>.self)
@@ -48,8 +48,8 @@ struct NearTable {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4))).assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    /// The second chances of CLOCK: set by a hit, taken by the hand. Beside the records, since readers write them: a mark that is set while
-    /// its record moves may be lost, or help another.
+    /// The reference bits of CLOCK, which hits set and the hand clears. They are outside the records, because readers write them. A bit
+    /// that is set while its record moves may be lost, or credited to another record.
     @inline(__always)
     var marks: UnsafeMutablePointer<Atomic<UInt8>> {
         (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: Atomic<UInt8>.self)
@@ -64,15 +64,15 @@ struct NearTable {
     // MARK: Looking up
 
     enum Look {
-        /// `lifetime` is the record's third word.
+        /// The key was found. `lifetime` is the record's word 2, which has its epoch and expiry.
         case found(position: Int, object: UInt64, lifetime: UInt64, clock: UInt64, mark: UnsafeMutablePointer<Atomic<UInt8>>)
         case missing
-        /// A writer changed something meanwhile.
+        /// A writer changed the table during the lookup.
         case disturbed
     }
 
     /// Finds the record of a key.
-    /// - Parameter isUndisturbed: whether what was read up to now belongs together; a writer, who holds the lock, says true.
+    /// - Parameter isUndisturbed: Returns whether everything read so far is consistent. Under the lock, it always returns `true`.
     @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUndisturbed: () -> Bool) -> Look {
         let tag = hash & 0xFFFF_FFFF, mask = mask, slots = slots
@@ -82,7 +82,7 @@ struct NearTable {
             let slot = slots[at].load(ordering: .relaxed)
             if slot == 0 { break }
             if slot >> 32 == tag {
-                // Every slot that was ever written leads to a record of this block.
+                // The position is within bounds even in a stale slot, because slots only ever refer to records of this table.
                 let position = Int(truncatingIfNeeded: slot & 0xFFFF_FFFF) &- 1
                 let words = record(position)
                 if words[0].load(ordering: .relaxed) == hash {
@@ -91,7 +91,7 @@ struct NearTable {
                     let tail = (
                         words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed)
                     )
-                    // Before the key's address is followed.
+                    // Validate the read before dereferencing the key's address.
                     guard isUndisturbed() else { return .disturbed }
                     if name.isEqual(tail) {
                         return .found(position: position, object: object, lifetime: lifetime, clock: clock, mark: marks + position)
@@ -103,7 +103,7 @@ struct NearTable {
         return isUndisturbed() ? .missing : .disturbed
     }
 
-    /// The position of a record with this hash, of any key, that is older than the stamp. Under the shard's lock.
+    /// Returns the position of any record that has this hash and is older than `stamp`. The caller must hold the shard's lock.
     func find(hash: UInt64, below stamp: Stamp) -> Int? {
         let tag = hash & 0xFFFF_FFFF
         var at = Int(truncatingIfNeeded: tag) & mask
@@ -119,7 +119,7 @@ struct NearTable {
         return nil
     }
 
-    /// False when no slot within reach is free.
+    /// Adds an index slot for a record. Returns `false` if the probe sequence has no free slot.
     func place(_ tag: UInt32, position: Int) -> Bool {
         var at = Int(tag) & mask
         for _ in 0..<Self.probesMax {
@@ -132,7 +132,7 @@ struct NearTable {
         return false
     }
 
-    /// Lets the slot that leads to one position lead to another, or empties it.
+    /// Updates the index slot of the record at `position` to refer to `other`, or empties the slot if `other` is `nil`.
     func redirect(_ tag: UInt32, from position: Int, to other: Int?) {
         let wanted = Self.slot(tag, position)
         var at = Int(tag) & mask
@@ -145,7 +145,7 @@ struct NearTable {
         }
     }
 
-    /// Gives the last slot within a tag's reach to the tag, with the position it leads to, which is returned.
+    /// Reassigns the last slot of a tag's probe sequence to that tag, and returns the position of the record that the slot refers to.
     func displace(_ tag: UInt32) -> Int {
         let at = (Int(tag) + Self.probesMax - 1) & mask
         let position = Int(slots[at].load(ordering: .relaxed) & 0xFFFF_FFFF) - 1
@@ -155,7 +155,7 @@ struct NearTable {
 
     private static func slot(_ tag: UInt32, _ position: Int) -> UInt64 { UInt64(tag) << 32 | UInt64(truncatingIfNeeded: position + 1) }
 
-    /// Empties a slot and moves back what had to pass over it, so that no deletion marks are needed (Knuth, TAOCP 6.4, algorithm R).
+    /// Empties a slot by backward-shift deletion, so that the index needs no deletion markers (Knuth, TAOCP 6.4, algorithm R).
     private func vacate(_ at: Int) {
         var hole = at, next = at
         while true {

@@ -1,12 +1,12 @@
 package import PeerCacheCore
 internal import Synchronization
 
-/// Values that are held after their time to live, and the knowledge that there is none.
+/// Support for serving stale values, and for caching that a key has no value.
 ///
-/// What a cache holds has one expiry: the end of its time to live and of the cache's *afterlife*. A value is fresh while more than the afterlife
-/// is left, so entries are no larger. Whoever wants fresh values only asks the store with a `now` that is later by the afterlife.
+/// An entry stores a single expiry, which covers both its TTL and its cache's *stale window*, so the window needs no extra field. A value
+/// is fresh while more than the window remains. To read only fresh values, a caller adds the window to the `now` that it passes.
 extension ByteStore {
-    /// From now on values of this cache are held for so many ticks after their time to live: call it before the first write.
+    /// Sets how many ticks the cache's values are kept after their TTL has ended. Call this before the first write.
     package func setAfterlife(_ cache: CacheIndex, ticks: UInt32) {
         shared.caches.pointee.cell(cache.value)?.pointee.afterlife.store(ticks, ordering: .relaxed)
     }
@@ -15,8 +15,8 @@ extension ByteStore {
         shared.caches.pointee.cell(cache.value)?.pointee.afterlife.load(ordering: .relaxed) ?? 0
     }
 
-    /// Stores that the loader found no value, under the stamp of its lease: any newer write replaces it, and no older load does. It lies among the
-    /// values, so however many there are, they do not displace what was removed.
+    /// Records that the loader found no value. The entry has the stamp of the load's lease, so a newer write replaces it but an older load
+    /// does not. It is evicted like a value, so absences cannot displace tombstones.
     package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
         key.withUnsafeBytes { key in
             write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp) { _ in stamp }.0
@@ -25,7 +25,7 @@ extension ByteStore {
 }
 
 extension EntryInfo {
-    /// The same with the end of its time to live as the expiry.
+    /// Returns a copy whose expiry is the end of the TTL, without the stale window.
     package func fresh(_ afterlife: UInt32) -> EntryInfo {
         guard afterlife > 0, !isTombstone, let expiry else { return self }
         var info = self

@@ -1,15 +1,15 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// What the store knows about one page of 16 KiB. Changed by the shard that has the page, under its lock, or under the pool's.
+/// The metadata of one 16 KiB page. It is protected by the lock of the shard that owns the page, or by the pool's lock.
 struct PageRecord {
-    /// Neighbours in the list of its class, in the pool or among the holes; 0: none.
+    /// The links of the page's list, which belongs to a size class, the pool or the decommitted pages. Zero ends the list.
     var next: UInt32 = 0
     var back: UInt32 = 0
-    /// First free item, as offset / 8 in the page; ``none``: none but the untouched ones.
+    /// The head of the free list, as an offset in the page divided by 8, or ``none`` if the only free items have never been used.
     var free: UInt16 = 0
     var used: UInt16 = 0
-    /// Items that were ever handed out since the page was taken.
+    /// The number of distinct items that have been allocated since the shard took the page.
     var touched: UInt16 = 0
     var sizeClass: UInt8 = 0
     var isClosed = false
@@ -18,7 +18,7 @@ struct PageRecord {
 }
 
 extension UnsafeMutablePointer<PageRecord> {
-    /// Puts a page that is in no list at the front of one.
+    /// Inserts an unlinked page at the front of a list.
     @inline(__always)
     func link(_ page: UInt32, to head: inout UInt32) {
         self[Int(page)].next = head
@@ -35,39 +35,38 @@ extension UnsafeMutablePointer<PageRecord> {
     }
 }
 
-/// The memory of a store: one reservation of addresses, in pages of 16 KiB that shards take from a pool and give back.
+/// The page allocator of a store. It reserves one address range and divides it into 16 KiB pages, which shards take from a shared pool.
 ///
-/// Page n lies at base + n × 16 KiB, n ≥ 1; so offset 0 means nothing. Memory is counted before it is taken from the system. Free pages in
-/// the pool count too, as they are resident.
+/// Page n starts at `base` + n × 16 KiB, and numbering starts at 1, so offset 0 is never valid. Memory is charged to the budget before it
+/// is committed. Free pages in the pool stay charged, because they are still resident.
 ///
-/// Memory goes to the system and comes from it in *units*: one page, or as many as a page of the system holds, if that is larger. A unit is
-/// given back only when all its pages are free.
+/// Memory is committed and decommitted in *units*. A unit is one page, or one system page if that is larger. It is only returned to the
+/// system when all its pages are free.
 struct Arena: ~Copyable {
     static let pageBytes = 16 << 10
-    /// Counted for a page: with its record.
+    /// The bytes charged for a page, including its record.
     static let pageCharge = pageBytes + MemoryLayout<PageRecord>.stride
-    /// The most that 32-bit offsets reach.
+    /// The largest arena that 32-bit offsets can address.
     static let bytesMax = 32 << 30
 
     private struct Pool: Sendable {
-        /// First pages of the units that are free as a whole.
+        /// The list of completely free units, each represented by its first page.
         var whole: UInt32 = 0
-        /// Free pages of the other units.
+        /// The list of free pages in partly used units.
         var single: UInt32 = 0
         var freeCount = 0
-        /// First pages of the units that were given back to the system.
+        /// The list of decommitted units, each represented by its first page.
         var holes: UInt32 = 0
         var holeCount = 0
-        /// Pages 1...committed were taken once.
+        /// Pages `1...committed` have been committed at least once.
         var committed = 0
     }
 
     let base: UnsafeMutableRawPointer
     let records: UnsafeMutablePointer<PageRecord>
-    /// By unit, the free pages; used only where a unit has several pages.
+    /// The number of free pages in each unit. It is only used if a unit has several pages.
     private let freeInUnit: UnsafeMutablePointer<UInt8>
     private let unitPages: Int
-    /// Offsets below may be read. Rises only.
     private let readable = Atomic<Int>(0)
     private let pool = Lock(Pool())
     private let pagesMax: Int
@@ -76,7 +75,7 @@ struct Arena: ~Copyable {
     private let recordMemory: PageSource.Reservation
     private let source: PageSource
 
-    /// Nil when the system refuses.
+    /// Returns `nil` if the system refuses to provide the memory.
     init?(bytes: Int, extentBytes: Int, source: PageSource) {
         let unitPages = max(1, source.pageBytes / Self.pageBytes)
         let pages = max(1, bytes / Self.pageBytes / unitPages) * unitPages
@@ -109,33 +108,33 @@ struct Arena: ~Copyable {
         source.release(recordMemory)
     }
 
-    /// Offsets from a page on up to here can be read without a fault, whoever has the page.
+    /// Offsets from the first page up to this one can be read without a fault, whichever shard owns them. The value never decreases.
     var readableEnd: Int {
         @inline(__always) get { readable.load(ordering: .acquiring) }
     }
 
-    /// Whether an offset that may be outdated can be followed.
+    /// Returns whether it is safe to read `bytes` bytes at an offset that may be stale.
     @inline(__always)
     static func contains(_ offset: Int, _ bytes: Int, _ end: Int) -> Bool { offset >= pageBytes && offset &+ bytes <= end }
 
-    /// Pages free in the pool, and pages counted in all.
+    /// The number of free pages in the pool, and the total number of pages charged to the budget.
     var pageCounts: (free: Int, counted: Int) { pool.withLock { ($0.freeCount, $0.committed - $0.holeCount) } }
 
-    // MARK: Taking and giving
+    // MARK: Allocating and freeing pages
 
-    /// A page for a shard. 0: the limit leaves none, or the system has none.
+    /// Allocates a page for a shard. Returns 0 if the limit has been reached or the system is out of memory.
     func take(_ budget: borrowing ByteBudget) -> UInt32 {
         let page = pool.withLock { pool in
             if budget.isExceeded { return UInt32(0) }
             guard pool.freeCount > 0 || refill(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
-        // Readers of the shard that had the page must see that it dropped what they find there, before what is written now.
+        // Lock-free readers of the page's previous shard must see that the old data was removed before they see any new data.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         return page
     }
 
-    /// Gives a page back to the pool. Nothing in it is reachable any more.
+    /// Returns a page to the pool. Nothing in the page may still be reachable.
     func give(_ page: UInt32) {
         pool.withLock { pool in
             pool.freeCount += 1
@@ -165,7 +164,7 @@ struct Arena: ~Copyable {
         return first
     }
 
-    /// Takes a unit from the system that was given back to it.
+    /// Recommits a unit that was previously returned to the system.
     private func refill(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         guard pool.holes != 0, budget.reserve(unitPages * Self.pageCharge) else { return false }
         guard source.recommit() else {
@@ -180,7 +179,7 @@ struct Arena: ~Copyable {
         return true
     }
 
-    /// Commits up to the next border of an extent, as far as the limit goes.
+    /// Commits pages up to the next extent boundary, or as many as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
         guard pool.holes == 0 else { return false }
         var pages = min(extentPages - pool.committed % extentPages, pagesMax - pool.committed)
@@ -201,8 +200,8 @@ struct Arena: ~Copyable {
         return true
     }
 
-    /// Gives free units back to the system until `bytes` could be reserved, or none is left. With 0: until the count is within the limit.
-    /// - Returns: pages given back.
+    /// Decommits free units until the budget has room for `bytes`, or none is left. If `bytes` is 0, the goal is to get within the limit.
+    /// - Returns: The number of pages returned to the system.
     func trim(_ budget: borrowing ByteBudget, for bytes: Int = 0) -> Int {
         pool.withLock { pool in
             var trimmed = 0
@@ -210,7 +209,7 @@ struct Arena: ~Copyable {
                 let page = pool.whole
                 records.unlink(page, from: &pool.whole)
                 if extentPages * Self.pageBytes >= PageSource.alignment {
-                    // Only where whole extents lie: a part of one was never a huge page.
+                    // This is only needed for extents of 2 MiB, because smaller ones are never backed by huge pages.
                     let extent = (Int(page) - 1) / extentPages
                     source.forbidHugePages(
                         base + (extent * extentPages + 1) * Self.pageBytes, Self.extentBytes(extent, pool.committed, extentPages))

@@ -1,28 +1,27 @@
 package import PeerCacheCore
 
-/// What a bucket holds, summed up by the age of its stamps, so that two holders can compare without listing.
+/// A checksum of a bucket's entries, grouped by the age of their stamps. Replicas compare digests so that they need not list their keys.
 ///
-/// A cell is the exclusive or of 32 bits of XXH3 for each entry: of its hash, stamp and kind. Summed up when it is wanted: a peer compares a
-/// few dozen slots in a second, which costs less than keeping the sums with every write.
+/// Each cell is the XOR of a 32-bit XXH3 hash of every entry's key hash, stamp and kind. Digests are computed on demand, because a peer
+/// compares only a few dozen slots per second, which costs less than updating the checksums on every write.
 package struct BucketDigest: Hashable, Sendable {
-    /// Units of 2¹⁶ ms that have a cell of their own.
+    /// The number of recent time units, of 2¹⁶ ms each, that have their own cell.
     package static let units = 8
 
-    /// The newest unit of which there was an entry.
+    /// The time unit of the newest entry.
     package var newestUnit: UInt32
-    /// Those of the last ``units`` units, by unit modulo ``units``.
+    /// The checksums of the last ``units`` time units, indexed by the unit modulo ``units``.
     package var cells: [UInt32]
-    /// All that is older.
+    /// The checksum of all older entries.
     package var older: UInt32
 
-    /// Of nothing.
     package init() { self.init(newestUnit: 0, cells: [UInt32](repeating: 0, count: Self.units), older: 0) }
 
     package init(newestUnit: UInt32, cells: [UInt32], older: UInt32) {
         (self.newestUnit, self.cells, self.older) = (newestUnit, cells, older)
     }
 
-    /// Adds an entry, or takes it out again.
+    /// Adds an entry to the digest, or removes it if it was added before.
     mutating func toggle(hash: UInt32, stamp: Stamp, isTombstone: Bool) {
         let unit = Self.unit(stamp)
         if unit > newestUnit { self = rolled(to: unit) }
@@ -40,10 +39,10 @@ package struct BucketDigest: Hashable, Sendable {
         }
     }
 
-    /// The unit of a stamp: its milliseconds / 65,536.
+    /// Returns the time unit of a stamp, which is its milliseconds divided by 65,536.
     package static func unit(_ stamp: Stamp) -> UInt32 { UInt32(truncatingIfNeeded: stamp.clock >> 32) }
 
-    /// The same contents as they look at a later unit: two holders compare at the later of theirs.
+    /// Returns the digest advanced to a later time unit. Two digests must be at the same unit before they can be compared.
     package func rolled(to unit: UInt32) -> BucketDigest {
         var digest = self
         guard unit > newestUnit else { return digest }

@@ -1,13 +1,13 @@
 internal import Synchronization
 
-/// The one count of bytes that all shards share. Everything is reserved here *before* it is allocated, so that the sum never exceeds
-/// the limit, not even for an instant.
+/// The memory accounting that all shards of a store share. Memory is reserved here *before* it is allocated, so the total never exceeds the
+/// limit, even briefly.
 ///
-/// Relaxed atomics: the number itself is what matters, no other memory is published through it.
+/// Relaxed atomics are sufficient, because no other memory is published through these counters.
 struct ByteBudget: ~Copyable {
     private let countedBytes: Atomic<Int>
     private let limitBytes: Atomic<Int>
-    /// Share of tombstones in the count: entries and keys, without the index.
+    /// The part of the total that is charged for tombstones.
     let tombstoneBytes = Atomic<Int>(0)
 
     init(limit: Int) {
@@ -20,17 +20,16 @@ struct ByteBudget: ~Copyable {
 
     func setLimit(_ bytes: Int) { limitBytes.store(bytes, ordering: .relaxed) }
 
-    /// Longest value that is kept: an eighth of the limit, and what an entry's length can say.
+    /// The size of the largest value that is stored. It is an eighth of the limit, capped by the range of an entry's length field.
     var valueBytesMax: Int { min(limit / 8, Int(EntryRef.contentBytesMax) - 4096) }
 
-    /// Tombstones may take 5 % of the limit.
     var hasTooManyTombstones: Bool { tombstoneBytes.load(ordering: .relaxed) > limit / 20 }
 
     var isExceeded: Bool { counted > limit }
 
-    /// Takes `bytes` from what is left. False, and nothing is taken, when they would exceed the limit.
+    /// Reserves `bytes`. Returns `false`, and reserves nothing, if that would exceed the limit.
     func reserve(_ bytes: Int) -> Bool {
-        guard bytes > 0 else { return true }  // also above a limit that was lowered
+        guard bytes > 0 else { return true }  // This succeeds even if the limit was lowered below the total.
         var seen = countedBytes.load(ordering: .relaxed)
         while true {
             let (sum, overflow) = seen.addingReportingOverflow(bytes)
@@ -41,18 +40,18 @@ struct ByteBudget: ~Copyable {
         }
     }
 
-    /// Takes `bytes` even above the limit. Only for what gives more back in the next moment, once the limit was lowered below the count.
+    /// Reserves `bytes` even if that exceeds the limit. Use this only if the excess will be released again shortly.
     func take(_ bytes: Int) { countedBytes.wrappingAdd(bytes, ordering: .relaxed) }
 
     func release(_ bytes: Int) { countedBytes.wrappingSubtract(bytes, ordering: .relaxed) }
 }
 
-/// What malloc really takes for a request: for the few things that are not in the arena.
+/// Estimates how much memory `malloc` really uses for an allocation. The budget needs this for the few allocations outside the arena.
 enum AllocatorClass {
-    /// From here on glibc maps pages of their own.
+    /// The size from which glibc maps separate pages for an allocation.
     private static let mappedBytes = 128 << 10
 
-    /// Bytes counted for an allocation of `bytes`: the next multiple of 16 and a header of 16, at least 32; large ones whole pages.
+    /// Adds a 16-byte header and rounds up to a multiple of 16, with a minimum of 32. Large allocations are rounded up to whole pages.
     static func charge(_ bytes: Int) -> Int {
         let withHeader = bytes + 16
         return bytes >= mappedBytes ? (withHeader + 4095) & ~4095 : max(32, (withHeader + 15) & ~15)

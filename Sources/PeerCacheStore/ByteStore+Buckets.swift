@@ -1,10 +1,10 @@
 package import PeerCacheCore
 
-/// A bucket as two holders compare it: 52 bytes on the wire.
+/// The digest and eviction watermark of a bucket, which replicas exchange to find differences. It takes 52 bytes on the wire.
 package struct BucketSummary: Hashable, Sendable {
-    /// Most of one request.
+    /// The maximum number of summaries in one request.
     package static let countMax = 512
-    /// Numbers of a digest.
+    /// The number of 32-bit words in an encoded digest.
     package static let words = BucketDigest.units + 2
 
     package var index: BucketIndex
@@ -17,8 +17,8 @@ package struct BucketSummary: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// Whether the two hold different entries. Only units that begin above both floors are compared: below a floor either side may have evicted.
-    /// So holders that evict much compare only what was written lately.
+    /// Returns whether the two buckets have different entries. Only time units that begin above both watermarks are compared, because
+    /// either replica may have evicted older entries. Replicas that evict often therefore compare only recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
         let mine = digest.rolled(to: newest), others = other.digest.rolled(to: newest)
@@ -34,15 +34,15 @@ package struct BucketSummary: Hashable, Sendable {
 }
 
 extension ByteStore {
-    /// What a bucket holds at one moment, in order of hash, tombstones included, and its floor. The id's hash has its lower half zero.
+    /// Visits a snapshot of a bucket's entries, including tombstones, in hash order. The lower half of each `KeyID`'s hash is zero.
     ///
-    /// What is over its time to live is left out as if it had been dropped, unless `withExpired` says otherwise: then the floor covers it.
+    /// Unless `withExpired` is set, entries past their TTL are skipped as if they had been dropped, and the returned watermark covers them.
     /// - Parameters:
-    ///   - valueBytesMax: longer values are not looked at: `body` gets nil for them. Asked before each.
-    ///   - body: gets the tags and the value behind them (``EntryInfo/split(_:)``). Runs under the shard's lock and must not call the store.
-    ///   - gathered: gets the floors of caches that are being gathered.
-    /// - Returns: the floor; nil when the slot is absent.
-    /// - Complexity: O(entries of the bucket) under one lock.
+    ///   - valueBytesMax: Called before each value. If the value is longer than the result, `body` receives `nil` instead of the bytes.
+    ///   - body: Receives the tags followed by the value (``EntryInfo/split(_:)``). It runs under the lock and must not call the store.
+    ///   - gathered: Receives the watermark of each cache that is being transferred into the slot.
+    /// - Returns: The bucket's eviction watermark, or `nil` if the store does not hold the slot.
+    /// - Complexity: O(entries in the bucket), without releasing the shard's lock.
     package func readBucket(
         _ bucket: BucketIndex, now: Tick, withExpired: Bool = false, valueBytesMax: () -> Int,
         gathered: (CacheIndex, Stamp) -> Void = { _, _ in },
@@ -62,8 +62,8 @@ extension ByteStore {
         }
     }
 
-    /// Digest and floor of a bucket; nil when its slot is absent. O(entries of the bucket).
-    /// - Parameter isCompared: whether the entries of a cache count.
+    /// Returns a bucket's digest and watermark in O(entries in the bucket), or `nil` if the store does not hold its slot.
+    /// - Parameter isCompared: Returns whether a cache's entries are included in the digest.
     package func summary(of bucket: BucketIndex, now: Tick, isCompared: (CacheIndex) -> Bool = { _ in true }) -> BucketSummary? {
         var digest = BucketDigest()
         let floor = readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
@@ -92,11 +92,11 @@ extension ByteStore {
         shard(of: id).pointee.lock.withLock { min($0.settledFloor(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
-    /// Drops what is held of a bucket below the other holder's floor, unless that one holds the key too: it has dropped the same entry or a
-    /// newer one.
+    /// Drops the entries of a bucket that are below another replica's watermark, unless that replica still has the key. Such entries may be
+    /// stale, because the other replica has dropped either the same entry or a newer one.
     /// - Parameters:
-    ///   - floor: of a cache; ``Stamp/zero``: the other holder does not speak for it.
-    ///   - others: keys that the other holder holds.
+    ///   - floor: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if it is not authoritative for that cache.
+    ///   - others: The keys that the other replica has.
     package func dropOutdated(
         _ bucket: BucketIndex, now: Tick, except others: Set<HeldKey> = [], below floor: (CacheIndex) -> Stamp
     ) {
@@ -111,7 +111,7 @@ extension ByteStore {
     }
 }
 
-/// A key of a cache, in memory of its own.
+/// A copy of a key together with its cache. Unlike the store's own buffers, it stays valid after the shard's lock is released.
 package struct HeldKey: Hashable, Sendable {
     package var cache: CacheIndex
     package var bytes: [UInt8]

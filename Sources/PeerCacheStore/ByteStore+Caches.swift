@@ -2,10 +2,9 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// The index of a cache by its name; the same name gets the same index. A new one costs about 200 bytes, every 16th 256 and
-    /// 512 for each shard more; values are evicted for that if need be.
-    /// - Parameter cache: at most 128 bytes of UTF-8.
-    /// - Throws: when the name is too long, there are 4,096 caches, or there is no room. Nothing has changed then.
+    /// Registers a cache and returns its index. Registering the same name again returns the same index.
+    /// A new cache takes about 200 bytes, and every 16th another 256 plus 512 per shard. Values are evicted to make room if necessary.
+    /// - Throws: If the name exceeds 128 bytes of UTF-8, there are already 4,096 caches, or there is no room. The store is then unchanged.
     package func register(_ cache: String) throws(StoreError) -> CacheIndex {
         let bytes = cache.utf8.count
         guard bytes <= CacheTable.nameBytesMax else { throw .cacheNameTooLong(bytes: bytes, max: CacheTable.nameBytesMax) }
@@ -36,24 +35,24 @@ extension ByteStore {
         }
     }
 
-    /// Clears a cache up to `stamp`: from now on its entries at or below are misses, and writes at or below are refused. Entries above stay.
-    /// O(1); ``sweep(now:bytesMax:)`` drops what is left. Nothing changes when the floor is as high already.
+    /// Clears a cache by raising its watermark. Entries at or below `stamp` become misses, and writes at or below it are rejected. This
+    /// takes O(1), because ``sweep(now:bytesMax:)`` drops the entries later. It has no effect if the watermark is already as high.
     package func raiseCacheFloor(_ cache: CacheIndex, to stamp: Stamp) {
         guard shared.caches.pointee.raiseFloor(cache.value, to: stamp) else { return }
         clearings.wrappingAdd(1, ordering: .acquiringAndReleasing)
     }
 
-    /// As if no cache had been cleared and no tag removed: for a peer whose clock goes back. Only while no slot is held.
+    /// Forgets all cache clears and tag removals, because the peer's clock has moved backwards. Call this only while no slot is held.
     package func forgetCacheFloors() {
         shared.caches.pointee.forgetFloors()
         shared.tags.pointee.forget()
     }
 
-    /// The floor of a cache, ``Stamp/zero`` unless it was cleared once. Peers that take over a slot or vote
-    /// get it with that, so nobody misses it.
+    /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was. This watermark is sent to every peer that
+    /// takes over a slot or becomes a voter, so that no peer misses the clear.
     package func cacheFloor(_ cache: CacheIndex) -> Stamp { shared.caches.pointee.floor(cache.value) }
 
-    /// Gives pages back to the system, if need be from values that are evicted: one step towards room for what stays.
+    /// Takes one step towards freeing `bytes` for a permanent allocation, by decommitting free pages or else by evicting values.
     func makeRoom(forFixed bytes: Int) throws(StoreError) {
         if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 { return }
         guard makePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {
@@ -61,9 +60,9 @@ extension ByteStore {
         }
     }
 
-    /// What the cache holds. O(shards). All zero when it is unknown.
+    /// Returns a cache's entry counts and memory use in O(shards). All fields are zero for an unknown cache.
     package func usage(of cache: CacheIndex) -> CacheUsage { shared.caches.pointee.usage(cache.value) }
 
-    /// Entries of a cache that were dropped for room, since the start.
+    /// Returns how many entries of a cache have been evicted since the store was created.
     package func evictions(of cache: CacheIndex) -> Int { shared.caches.pointee.evictions(cache.value) }
 }

@@ -1,15 +1,15 @@
 package import PeerCacheCore
 
 extension ByteStore {
-    /// Entries that are looked at for one listing, and bytes of keys, before it ends with a bucket.
+    /// A listing ends at the next bucket boundary once it has examined this many entries or collected this many key bytes.
     private static let entriesMax = 16_384, keyBytesMax = 64 << 10
 
-    /// The keys of a cache that have values, from a bucket on: whole buckets, so more than the limits if the last one has many.
+    /// Lists the keys of a cache that have values, starting at bucket `first`. Buckets are never split, so the limits may be exceeded.
     /// - Parameters:
-    ///   - isWanted: whether the keys of a slot are listed. Asked for each key, under the shard's lock.
+    ///   - isWanted: Returns whether a slot's keys are listed. It is called for each key, under the shard's lock.
     ///   - append: Adds a key to the listing, and returns the listing's new size in bytes. Runs under the shard's lock.
     /// - Returns: The first bucket that was not listed, or `BucketIndex.count` at the end.
-    /// - Complexity: O(entries of all caches in these buckets), a lock for some dozens of them.
+    /// - Complexity: O(entries of all caches in these buckets). The lock is released after every few dozen entries.
     package func listKeys(
         of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, append: (UnsafeRawBufferPointer) -> Int
     ) -> Int {
@@ -35,8 +35,8 @@ extension ByteStore {
 }
 
 extension Shard {
-    /// The keys of a cache that have values, in the index block that a hash leads to, from the hash on, in no order.
-    /// - Returns: entries of the block, and the first hash behind it.
+    /// Visits a cache's keys that have values, in no particular order, from `hash` to the end of the index block that contains it.
+    /// - Returns: The number of entries in the block, and the first hash after the block.
     fileprivate func keys(
         of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void
     ) -> (count: Int, next: UInt64) {

@@ -1,25 +1,25 @@
 package import PeerCacheCore
 
-/// What happened to a key that has no value here.
+/// Describes why and when a key lost its value. The engine uses it to report the cause of a miss.
 package struct KeyPast: Hashable, Sendable {
     package var fate: KeyFate
-    /// Milliseconds since 1970 of the cluster's time, cut to 38 bits, of the event; of some that is the latest time at which it can have been.
+    /// The cluster time of the removal. If the exact time is unknown, this is the latest time at which it can have happened.
     package var at: Tick
-    /// Of a removal, as long as it is remembered for itself.
+    /// The stamp of an explicit removal. It is only known while the key still has a tombstone or a cleared entry.
     package var stamp: Stamp?
 }
 
 extension ByteStore {
-    /// Why nothing is held for a key, or was not before the value that is held. Nil: it was never held here, or that was long ago.
-    /// - Parameter now: as for a read. O(1), under the shard's lock.
+    /// Returns why a key has no value or, if it has one, why its previous value was removed. This takes O(1), under the shard's lock.
+    /// Returns `nil` if the key was never stored here or was removed long ago. Pass the same `now` as for a read.
     package func past(_ id: KeyID, _ key: RawSpan, now: Tick) -> KeyPast? { withShard(of: id, key) { $0.past(id, $1, now: now) } }
 
-    /// What half and double the memory would change.
-    /// - Parameter memory: of this store, read just now.
+    /// Estimates how the hit count would change with half and with double the memory.
+    /// - Parameter memory: The current statistics of this store.
     package func outlook(_ memory: StoreMemory) -> MemoryOutlook {
-        // Pages that are not full, sketches and the like grow with the memory, and so do not all of the tables.
+        // Overhead such as partly filled pages and sketches is proportional to the limit. The fixed tables are not.
         let rest = Double(max(0, memory.counted - memory.charged - fixedBytes)) / Double(max(1, memory.limit))
-        // They keep their sizes, and are in no sample.
+        // Caches with a quota are not sampled, and their size does not depend on the limit.
         let bounded = quotas.withLock(\.self).reduce(0) { $0 + shared.caches.pointee.valueBytes($1) }
         func room(_ limit: Int, shards: Int) -> Int {
             max(0, limit - Int(rest * Double(limit)) - bounded - FixedPlan(limit: limit, shards: shards).bytes)
@@ -49,7 +49,7 @@ extension Shard {
         return order.fates.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { KeyPast(fate: $0.fate, at: $0.at) }
     }
 
-    /// Why readers do not get the entry; nil: they do, or the loader said that there is no value.
+    /// Returns why reads miss this entry, or `nil` if it is readable or records an absent value.
     func fateOfUnreadable(_ entry: EntryRef, now: Tick) -> KeyFate? {
         if entry.state.isTombstone { return .removed }
         if entry.isAbsence { return nil }
@@ -57,7 +57,7 @@ extension Shard {
         return entry.isDead(at: now) ? .expired : nil
     }
 
-    /// Nil: the entry was no value.
+    /// Returns the cause to record when the entry is dropped, or `nil` if the entry records an absent value.
     func fate(of entry: EntryRef, _ reason: DropReason) -> KeyFate? {
         if let fate = fateOfUnreadable(entry, now: now) { return fate }
         if entry.isAbsence { return nil }
@@ -68,7 +68,7 @@ extension Shard {
         }
     }
 
-    /// Tells of a write of a sampled key, unless its cache has a quota: more memory is not for that.
+    /// Reports a write to the miss ratio models if the key is sampled. Caches with a quota are left out, because they cannot grow.
     @inline(__always)
     func noteSample(of request: WriteRequest, _ entry: EntryRef, _ expiry: Tick?) {
         let hash = request.id.hash, sample = shared.sample

@@ -1,12 +1,12 @@
 internal import CXXHash
 
 extension ByteStore {
-    /// Keys for which ``prefetch(_:)`` is best called at a time: all of it fits the first cache and the stack.
+    /// The best batch size for ``prefetch(_:)``. The data of this many keys fits into the L1 cache, and their offsets fit on the stack.
     package static let prefetched = 32
 
-    /// Asks for the memory that reads of these keys are about to look at: of all keys the place in the index, then the entries, then the
-    /// bytes. So the waits for memory overlap, where reads one after the other add them up. Changes nothing, takes no lock. O(keys).
-    /// - Parameter hashes: best ``prefetched`` at a time.
+    /// Prefetches the memory that reads of these keys will need: first all index lines, then all entries, then all keys and values. The
+    /// CPU's cache misses then overlap instead of adding up. This takes O(keys) and no lock, and it changes nothing.
+    /// - Parameter hashes: The hashes of the keys, ideally ``prefetched`` at a time.
     package func prefetch(_ hashes: ArraySlice<UInt64>) {
         withUnsafeTemporaryAllocation(of: Int.self, capacity: hashes.count) { offsets in
             for (place, hash) in zip(offsets.indices, hashes) { offsets[place] = reader.prefetchLine(hash) }
@@ -17,10 +17,10 @@ extension ByteStore {
 }
 
 extension StoreReader {
-    /// Most cache lines of key and value that are asked for.
+    /// The maximum number of cache lines to prefetch for one key and its value.
     private static let linesMax = 4
 
-    /// - Returns: where the index has the key; 0: nowhere.
+    /// Prefetches the key's index line and returns its offset, or 0 if there is none.
     @inline(__always)
     fileprivate func prefetchLine(_ hash: UInt64) -> Int {
         let hash = UInt32(truncatingIfNeeded: hash &>> 32)
@@ -30,7 +30,7 @@ extension StoreReader {
         return offset
     }
 
-    /// - Returns: the entry that is most probably the key's; 0: none.
+    /// Prefetches the entry that most likely belongs to the key and returns its offset, or 0 if there is none.
     @inline(__always)
     fileprivate func prefetchEntry(_ hash: UInt64, line: Int) -> Int {
         guard line != 0 else { return 0 }
@@ -39,14 +39,14 @@ extension StoreReader {
         let offset = Int(line.handle(places.trailingZeroBitCount)) &* 16
         guard Arena.contains(offset, EntryRef.bytes, arena.pointee.readableEnd) else { return 0 }
         peercache_prefetch(base + offset)
-        peercache_prefetch(base + offset + EntryRef.readableBytes - 1)  // one in four lies in two lines
+        peercache_prefetch(base + offset + EntryRef.readableBytes - 1)  // One entry in four spans two cache lines.
         return offset
     }
 
     @inline(__always)
     fileprivate func prefetchBytes(entry offset: Int) {
         guard offset != 0 else { return }
-        // The entry may be half written: any address may be asked for.
+        // The entry may be half written, but prefetching an invalid address is harmless.
         let entry = EntryRef(address: base + offset), chunk = base + Int(entry.chunk) &* 8
         for line in 0..<min(Self.linesMax, Int(entry.contentBytes) / 64 + 2) { peercache_prefetch(chunk + line &* 64) }
     }

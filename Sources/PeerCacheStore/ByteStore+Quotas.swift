@@ -2,16 +2,15 @@ internal import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// Smallest quota of a cache.
     package static let quotaMin = 1 << 20
 
-    /// Lets the values of a cache take no more than `bytes`, entry and rounding included, and evicts what is above that; nil: as much as the
-    /// others leave. Others may evict its values too: a quota is a ceiling and no reserve. Writes at the same time may exceed it, each by its
-    /// own entry until it returns. A value that is larger alone cannot be kept. Nothing happens when the cache is unknown.
+    /// Limits the memory of a cache's values, including entry overhead and rounding, and evicts the excess. Unknown caches are ignored.
     ///
-    /// - Parameter bytes: at least ``quotaMin``; a lower one counts as that.
-    /// - Throws: when there are quotas for 64 caches, or there is no room. Nothing has changed then.
-    /// - Complexity: O(entries), each shard under its lock, if the cache had none or loses it; else O(what is evicted).
+    /// A quota is an upper limit and reserves nothing, so other caches can still evict this cache's values. Each concurrent write may
+    /// exceed the quota by its own entry until it returns. A value that is larger than the quota is not stored.
+    /// - Parameter bytes: The quota, or `nil` to remove it. Values below ``quotaMin`` are raised to that minimum.
+    /// - Throws: If 64 caches already have a quota, or if there is no room. The store is then unchanged.
+    /// - Complexity: O(entries) under each shard's lock if a quota is added or removed, and otherwise O(evicted entries).
     package func setQuota(_ cache: CacheIndex, _ bytes: Int?) throws(StoreError) {
         guard let cell = shared.caches.pointee.cell(cache.value) else { return }
         try quotas.withLock { (quotas) throws(StoreError) in
@@ -35,7 +34,7 @@ extension ByteStore {
         keepQuota(cache.value, from: 0)
     }
 
-    /// Takes what a cache has above its quota from each shard by what that has of it.
+    /// Evicts a cache's excess over its quota. Each shard contributes in proportion to its share of the cache.
     private func evictEvenly(_ cache: UInt16) {
         let all = shared.caches.pointee.valueBytes(cache)
         guard let excess = excess(cache), all > 0 else { return }
@@ -49,7 +48,7 @@ extension ByteStore {
         }
     }
 
-    /// Evicts what a cache has above its quota, shard after shard: when the one that was written to has nothing left to give.
+    /// Evicts a cache's excess over its quota from one shard after another. This is needed if a write's own shard could not free enough.
     func keepQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
@@ -58,7 +57,7 @@ extension ByteStore {
         }
     }
 
-    /// Bytes above the quota; nil: none.
+    /// Returns the number of bytes by which a cache exceeds its quota, or `nil` if it does not.
     private func excess(_ cache: UInt16) -> Int? {
         guard let quota = shared.caches.pointee.cell(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0 else { return nil }
         let excess = shared.caches.pointee.valueBytes(cache) - quota
@@ -67,8 +66,7 @@ extension ByteStore {
 }
 
 extension Shard {
-    /// Evicts values of the cache until the request's fits below its quota, as far as this shard has others. False: it is larger than that
-    /// alone.
+    /// Evicts this shard's values of the cache until the new value fits the quota. Returns `false` if the value alone exceeds the quota.
     mutating func makeQuotaRoom(_ request: WriteRequest, sparing found: UInt32) -> Bool {
         let cache = request.id.cache.value
         guard let quota = shared.caches.pointee.cell(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0, !request.isTombstone else {
@@ -82,8 +80,7 @@ extension Shard {
         return true
     }
 
-    /// Evicts values of a cache with a quota until `bytes` are free, but no more than 256.
-    /// - Returns: bytes freed.
+    /// Evicts up to 256 values of a cache that has a quota, until `bytes` have been freed. Returns the number of bytes freed.
     mutating func evict(_ cache: UInt16, bytes: Int, incoming: Int = 0, sparing spared: UInt32 = 0) -> Int {
         var (freed, dropped) = (0, 0)
         while freed < bytes, dropped < Self.evictionsMax {
@@ -97,7 +94,7 @@ extension Shard {
         return freed
     }
 
-    /// Gives the values of a cache lists of their own, or takes those away. Nothing changes when it is so already. O(entries).
+    /// Moves a cache's values into eviction lists of their own, or back into the shared lists. This is idempotent and takes O(entries).
     mutating func setHasQuota(_ hasQuota: Bool, _ cache: UInt16) {
         guard order.hasSet(of: cache) != hasQuota else { return }
         if hasQuota {

@@ -2,19 +2,19 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// What is copied without the shard's lock: key and value of an entry, to the reader's stack.
+    /// The maximum size of a key and value that are read without the shard's lock. They are copied to the reader's stack.
     static let quickBytesMax = 1024
-    /// What is copied under the lock at once.
+    /// Longer values are copied in steps, and the lock is released between the steps.
     private static let stepBytes = 64 << 10
     private static let attempts = 3
 
     // MARK: Copying
 
-    /// Copies the value to the start of `destination`. A hit, also one that is too long to copy, makes it the last used. O(length).
+    /// Copies a value to the start of `destination` in O(length). A hit counts as a use, even if the destination is too small.
     ///
-    /// Key and value up to about 1,000 bytes are read without a lock. Above 64 KiB the lock is released between pieces, so no writer waits
-    /// for megabytes; if the value changes meanwhile, reading begins anew. After a miss the bytes of the destination are undefined.
-    /// - Parameter withTags: the value's tags go before it.
+    /// If the key and value take up to about 1,000 bytes, no lock is taken. Values above 64 KiB are copied in steps, so that they do not
+    /// block writers, and the copy restarts if the value changes. After a miss, the contents of `destination` are undefined.
+    /// - Parameter withTags: Whether to copy the tags before the value.
     package func copy(
         _ id: KeyID, _ key: RawSpan, into destination: UnsafeMutableRawBufferPointer, now: Tick, withTags: Bool = false
     ) -> ReadResult {
@@ -42,7 +42,7 @@ extension ByteStore {
         _ id: KeyID, _ key: UnsafeRawBufferPointer, into destination: UnsafeMutableRawBufferPointer, now: Tick, withTags: Bool
     ) -> ReadResult {
         for attempt in 1...Self.attempts {
-            // The last attempt copies everything under one lock, so that it ends.
+            // The last attempt holds the lock for the whole copy, so that concurrent writes cannot starve the reader.
             let stepMax = attempt == Self.attempts ? Int.max : Self.stepBytes
             let (result, isWhole) = shard(of: id).pointee.lock.withLock { shard -> (ReadResult, Bool) in
                 guard let entry = shard.use(id, key, now: now) else { return (.miss, true) }
@@ -58,11 +58,11 @@ extension ByteStore {
         return .miss
     }
 
-    /// Copies a value piece by piece, as long as the same one is held: a stamp is never used for two contents.
+    /// Copies a value in steps, and returns `false` if it was replaced. Comparing `info` is enough, because stamps are unique.
     private func copyInSteps(
         _ id: KeyID, _ key: UnsafeRawBufferPointer, _ info: EntryInfo, _ part: Range<Int>, to start: UnsafeMutableRawPointer
     ) -> Bool {
-        // Each step walks the chain from its start: a sixteenth of the value bounds that to eight times the chain.
+        // Each step walks the chain from its start. With at most 16 steps, that costs no more than about eight full walks.
         let step = max(Self.stepBytes, part.count / 16)
         var position = part.lowerBound
         while position < part.upperBound {
@@ -81,15 +81,16 @@ extension ByteStore {
 
     // MARK: Visiting
 
-    /// Calls `body` with the value. Makes it the last used. Between about 1,000 and 4,000 bytes `body` runs under the shard's lock; else it
-    /// gets a copy, for longer values from the heap.
+    /// Calls `body` with the value, and records the hit for the eviction policy. For values of about 1,000 to 4,000 bytes, `body` runs
+    /// under the shard's lock. Otherwise it receives a copy, which is on the heap for longer values.
     ///
-    /// For the hot path: not generic, so a hit costs as much as ``copy(_:_:into:now:withTags:)``. With a result of any type it took five times as long:
-    /// Swift 6.3.1 does not specialise it for its caller even when it is inlinable.
+    /// This hot path is not generic, so that a hit is as fast as ``copy(_:_:into:now:withTags:)``. A generic result makes it five times
+    /// slower, because Swift 6.3.1 does not specialise the method even if it is inlinable.
     /// - Parameters:
-    ///   - limit: of a longer value, above about 1,000 bytes, `body` gets no bytes, only the size: a copy may take milliseconds.
-    ///   - withTags: `body` gets the value's tags, too: ``EntryInfo/split(_:)``.
-    /// - Returns: false for a miss, without a call: nothing held, a tombstone, expired, or cleared.
+    ///   - limit: If a value exceeds both this limit and about 1,000 bytes, `body` receives only its metadata, because copying it may take
+    ///     milliseconds.
+    ///   - withTags: Whether `body` also receives the tags. Use ``EntryInfo/split(_:)`` to separate them from the value.
+    /// - Returns: `false` if the key is missing, removed, expired or cleared. `body` is not called then.
     @discardableResult
     package func visit(
         _ id: KeyID, _ key: RawSpan, now: Tick, upTo limit: Int = .max, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
@@ -149,9 +150,9 @@ extension ByteStore {
         return false
     }
 
-    // MARK: Without a lock
+    // MARK: Lock-free reads
 
-    /// Reads without the shard's lock; `.slow`: with it.
+    /// Attempts an optimistic read. If the outcome is `.slow`, the caller must repeat the read under the shard's lock.
     @inline(__always)
     private func quick(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer) -> Sighting {
         let cell = shard(of: id)
@@ -168,7 +169,7 @@ extension ByteStore {
                 return found
             }
             if gate.era.wantsHit(found.tail) {
-                // Given up when somebody writes: the entry may have moved, and it will be hit again.
+                // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
                 _ = cell.pointee.lock.withLockIfAvailable { shard in
                     if gate.begin() == number { shard.order.hit(found.handle, shard.entries) }
                 }
@@ -179,7 +180,7 @@ extension ByteStore {
     }
 }
 
-/// An entry as a reader without a lock saw it.
+/// The result of an optimistic read, with a snapshot of the entry's header if the key was found.
 struct Sighting {
     enum Outcome { case hit, miss, slow }
 
@@ -189,7 +190,7 @@ struct Sighting {
     var expiry: UInt32 = 0
     var clock: UInt64 = 0
     var origin: UInt32 = 0
-    /// Cache, state and era.
+    /// The entry's cache index, state and era, packed as in `EntryRef`.
     var tail: UInt32 = 0
 
     private var state: EntryRef.State { EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }
@@ -204,11 +205,11 @@ struct Sighting {
     }
 }
 
-/// What a reader without a lock needs: addresses that never change.
+/// Performs the lock-free lookups of a `ByteStore`. It holds only addresses that never change.
 ///
-/// Whatever it finds may be outdated or half written: every offset is checked before it is followed, every loop is bounded, and nothing is
-/// believed before the gate says that it was unchanged.
-struct StoreReader: @unchecked Sendable {  // unchecked: what lies at the addresses is read atomically
+/// Anything that it reads may be stale or half written. So every offset is bounds-checked, every loop is bounded, and a result is only
+/// valid once the shard's sequence lock confirms that nothing has changed.
+struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is read atomically.
     private let roots: UnsafeMutablePointer<Atomic<UInt32>>
     private let rootShift: UInt32
     private let gates: UnsafeMutableRawPointer
@@ -226,7 +227,7 @@ struct StoreReader: @unchecked Sendable {  // unchecked: what lies at the addres
     @inline(__always)
     func gate(_ shard: Int) -> Gate { Gate(gates + shard &* Gate.bytes) }
 
-    /// Copies key and value of the entry to `buffer` and compares the key there.
+    /// Looks up a key. The entry's key and value are copied to `buffer` first, and the key is compared in that copy.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer) -> Sighting {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
@@ -299,7 +300,7 @@ struct StoreReader: @unchecked Sendable {  // unchecked: what lies at the addres
 }
 
 extension ByteStore {
-    /// Counts a use of the entry whose hash has this upper half, without reading it.
+    /// Counts a use of an entry without reading it. `hash` is the upper half of the key's hash.
     package func noteRead(hash: UInt32, in cache: CacheIndex) {
         shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.lock.withLock { shard in
             let entries = shard.entries

@@ -1,18 +1,18 @@
 package import PeerCacheCore
 
 extension ByteStore {
-    /// Makes a slot writable. Its floors start at ``Stamp/zero``. O(1); nothing changes when it is held already.
+    /// Makes a slot writable in O(1), with its watermarks at ``Stamp/zero``. It has no effect if the store already holds the slot.
     package func adopt(_ slot: Slot) {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.slots.adopt(slot.index) }
     }
 
-    /// As ``adopt(_:)`` for all slots: they are all this peer's, and nobody else has anything of them.
+    /// Like ``adopt(_:)`` for every slot. Use it if this peer owns all slots and no other peer has data for them.
     package func adoptAll() {
         for number in 0..<shardCount { cells[number].lock.withLock { $0.slots.adoptAll() } }
     }
 
-    /// Makes a slot writable for caches whose entries are still to be fetched. If it is held for other caches, its floors do not count for these
-    /// before ``settle(_:where:)`` or ``forget(_:where:)``: see ``EnteringFloors``. O(caches).
+    /// Makes a slot writable, in O(caches), for caches whose entries are about to be transferred. The slot's existing watermarks do not
+    /// apply to these caches until ``settle(_:where:)`` or ``forget(_:where:)`` is called. See ``EnteringFloors``.
     package func enter(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { shard in
             shard.slots.adopt(slot.index)
@@ -20,36 +20,36 @@ extension ByteStore {
         }
     }
 
-    /// The entries of these caches have come: from now on the slot's floors are theirs.
+    /// Ends the transfer of the matching caches, so that the slot's watermarks apply to them from now on.
     package func settle(_ slot: Slot, where isSettled: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.entering.end(slot.index) { isSettled(CacheIndex($0)) } }
     }
 
-    /// Makes a slot absent: its entries and floors are gone, without raising floors. O(entries of the slot) under one lock.
+    /// Releases a slot, and removes its entries and watermarks. This takes O(entries in the slot), without releasing the shard's lock.
     package func forget(_ slot: Slot) {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.forget(slot.index) }
     }
 
-    /// Forgets the entries of some caches in a slot that stays held for others. Floors stay as they are, as nobody answers for these entries
-    /// here any more. O(entries of the slot) under one lock.
+    /// Removes the matching caches' entries from a slot that is still held for other caches. Watermarks are not raised, because this peer
+    /// no longer serves those entries. This takes O(entries in the slot), without releasing the shard's lock.
     package func forget(_ slot: Slot, where isGone: (CacheIndex) -> Bool) {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.forgetEntries(slot.index) { isGone(CacheIndex($0)) } }
     }
 
-    /// Whether the slot was adopted and not forgotten since. O(1).
+    /// Returns whether the slot has been adopted and not released since, in O(1).
     package func isHeld(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.slots.isHeld(slot.index) } ?? false
     }
 
-    /// Whether nothing was written to the slot since it was adopted, or it is absent: its pages would be empty and drop nothing.
-    /// O(entries of the neighbours in the index).
+    /// Returns whether a slot has neither entries nor watermarks, so that transferring it would have no effect. This includes slots that
+    /// are not held. It takes O(neighbouring entries in the index).
     package func isBlank(_ slot: Slot) -> Bool {
         shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.isBlank(slot.index) } ?? true
     }
 
-    /// Raises the floor of a bucket; nothing changes when it is as high already, or the slot is absent. Held entries stay, whatever their
-    /// stamp. O(1). In stores below 8 MiB the neighbouring buckets of the slot rise with it.
-    /// - Parameter gathered: Returns the watermark of each cache. If it is `nil`, `stamp` counts for all caches.
+    /// Raises a bucket's eviction watermark in O(1), without dropping any entries. It has no effect if the watermark is already as high or
+    /// the slot is not held. In stores below 8 MiB, neighbouring buckets of the slot share the watermark.
+    /// - Parameter gathered: Returns the watermark of each cache. If it is `nil`, `stamp` applies to all caches.
     package func raiseFloor(of bucket: BucketIndex, to stamp: Stamp, gathered: ((CacheIndex) -> Stamp)? = nil) {
         shard(ofSlot: bucket.slot)?.pointee.lock.withLock { shard in
             shard.slots.raiseFloor(bucket, to: stamp)
@@ -63,7 +63,7 @@ extension ByteStore {
         shard(of: id).pointee.lock.withLock { $0.raiseFloor(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
     }
 
-    /// The highest stamp that was dropped from the bucket, or that its floor was raised to; ``Stamp/zero`` when the slot is absent. O(1).
+    /// Returns a bucket's eviction watermark in O(1), or ``Stamp/zero`` if the store does not hold the slot.
     package func floor(of bucket: BucketIndex) -> Stamp {
         shard(ofSlot: bucket.slot)?.pointee.lock.withLock { $0.slots.floor(bucket) } ?? .zero
     }

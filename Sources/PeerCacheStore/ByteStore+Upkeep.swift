@@ -2,14 +2,14 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// Where ``sweep(now:bytesMax:)`` goes on.
+    /// The progress that ``sweep(now:bytesMax:)`` keeps between calls.
     struct Upkeep: Sendable {
-        /// Next shard to evict from above a lowered limit, or to collect tombstones from.
+        /// The next shard to evict from after the limit was lowered, or to collect tombstones from.
         var hand = 0
-        /// ``ByteStore/clearings`` when the running round through all shards began, and when the last complete one did.
+        /// The values of ``ByteStore/clearings`` at the start of the current pass over all shards, and of the last completed pass.
         var clearingRound = 0
         var clearingsDone = 0
-        /// Shard of the running round; at ``ByteStore/shardCount`` it is complete.
+        /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.
         var clearingShard = Int.max
         var startsShard = false
     }
@@ -17,9 +17,8 @@ extension ByteStore {
     private static let dropsPerLock = 64
     private static let looksPerLock = 1024
 
-    /// Drops entries whose time is up, up to `entriesMax`, at most 64 under one lock, shard after shard. To be called regularly: an idle
-    /// store gives memory back too.
-    /// - Returns: entries dropped.
+    /// Drops up to `entriesMax` expired entries and returns their number. It visits the shards round-robin, and drops at most 64 entries
+    /// each time it holds a lock. Call it regularly, so that an idle store also frees memory.
     package func expire(now: Tick, entriesMax: Int) -> Int {
         var (dropped, idle) = (0, 0)
         while idle < shardCount, dropped < entriesMax {
@@ -34,9 +33,9 @@ extension ByteStore {
         return dropped
     }
 
-    /// Fits the policy's own tables to what is held, evicts down to a limit that was lowered, collects the oldest tombstones above 5 % of the
-    /// limit, and drops entries of cleared caches: in this order, until entries of `bytesMax` bytes were dropped or looked at.
-    /// - Returns: whether work is left.
+    /// Performs background maintenance until about `bytesMax` bytes have been dropped or examined, and returns whether work remains.
+    /// In order, it resizes the eviction policy's tables, evicts down to a lowered limit, drops the oldest tombstones if they exceed 5 % of
+    /// the limit, and drops the entries of cleared caches.
     package func sweep(now: Tick, bytesMax: Int) -> Bool {
         upkeep.withLock { upkeep in
             var left = bytesMax
@@ -44,15 +43,15 @@ extension ByteStore {
         }
     }
 
-    /// Sets the limit and returns; nothing more is taken above it, and ``sweep(now:bytesMax:)`` gives back what is. A limit below
-    /// the store's smallest is raised to that: 1 MiB, more for a store that was made larger (8 MiB from there on, 64 KiB per shard).
+    /// Changes the memory limit. It applies to allocations at once, and ``sweep(now:bytesMax:)`` frees any excess later. The limit is
+    /// raised to the store's minimum, which is 1 to 8 MiB depending on the initial limit, and at least 64 KiB per shard.
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(limitFloor, bytes))
         if isLower { for number in 0..<shardCount { cells[number].lock.withLock { $0.order.expectNothing() } } }
     }
 
-    /// State and counters. O(shards × caches), one lock after the other.
+    /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
     package var memory: StoreMemory {
         var memory = StoreMemory()
         memory.limit = shared.budget.pointee.limit
@@ -75,9 +74,9 @@ extension ByteStore {
         return memory
     }
 
-    // MARK: Parts of a sweep; each returns whether it has work left
+    // MARK: Sweep phases, each of which returns whether it has work left
 
-    /// Gives pages back to the system: free ones first, then those of shard after shard.
+    /// Returns pages to the system until the store is within its limit. It starts with free pages, and then evicts round-robin.
     private func shrink(_ upkeep: inout Upkeep, _ left: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.isExceeded, idle < shardCount {
@@ -103,7 +102,7 @@ extension ByteStore {
         return false
     }
 
-    /// Sketches that are too large for what is left, or got no memory when they should have grown: values are evicted for that.
+    /// Shrinks sketches that have become too large, and grows those that were refused memory earlier, evicting values if necessary.
     private func fitOrders(_ left: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = CountedMemory(shared)
@@ -111,20 +110,20 @@ extension ByteStore {
                 if left <= 0 { return true }
                 left -= Arena.pageBytes
                 if isGranted { continue }
-                if shared.budget.pointee.isExceeded { break }  // they shrink with the values
+                if shared.budget.pointee.isExceeded { break }  // Sketches will shrink as values are evicted.
                 guard makePages(1, from: number, except: nil) > 0 else { return false }
-                // Less than a piece comes from the heap, as does the memory of why entries went.
+                // Small sketches and removal cause tables are allocated on the heap, so free pages must go back to the system.
                 _ = shared.arena.pointee.trim(shared.budget.pointee, for: CountedMemory.heapCharge(LineTable.pieceBytes))
             }
         }
         return false
     }
 
-    /// One round through all shards after the last floor was raised. An entry at or below a floor was inserted before that, as each write
-    /// compares the floor under its shard's lock.
+    /// Drops cleared entries in one pass over all shards after the latest clear. One pass is enough, because every write checks the cache's
+    /// watermark under its shard's lock, so no cleared entry can be inserted later.
     private func clear(_ upkeep: inout Upkeep, _ left: inout Int) -> Bool {
         let raised = clearings.load(ordering: .acquiring)
-        if upkeep.clearingRound != raised {  // the running round may have passed entries that the new floor clears
+        if upkeep.clearingRound != raised {  // Restart, because the current pass may have skipped entries that are now cleared.
             upkeep.clearingRound = raised
             upkeep.clearingShard = 0
             upkeep.startsShard = true

@@ -2,22 +2,21 @@ package import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// Rounds in which a writer asks other shards for room; after that its write is forgotten. A few are enough, unless other writers take
-    /// the room first each time.
+    /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
+    /// memory that was freed.
     private static let roundsMax = 4096
-    /// Rounds in which older values of other shards go before own ones.
+    /// The number of attempts in which a writer prefers to evict older values of other shards before those of its own shard.
     private static let donorRoundsMax = 4
 
-    /// Stores a value under the stamp that `mint` returns for the guard. `mint` is called once, under the shard's lock, unless the answer is
-    /// `.notHolder`; a stamp that is not above the guard changes nothing, nor does nil, but for the room that was made.
-    ///
-    /// A value that cannot be kept (key over 1,024 bytes, value over limit / 8, no room, ttl over at `now`) removes the old one, and the
-    /// answer is `.forgotten`.
+    /// Stores a value with a new stamp. If it cannot be stored, the old value is removed and the result is `.forgotten`. That happens if
+    /// the key exceeds 1,024 bytes, the value exceeds an eighth of the limit or has already expired, or there is no room.
     /// - Parameters:
-    ///   - tags: see ``ValueTags/bytes``.
-    ///   - ttl: from the stamp's milliseconds on; nil: for ever. Rounded down to ticks of 64 ms, at most about four years.
-    ///   - now: the tick of the clock that mints.
-    /// - Returns: the answer, and the minted stamp (``Stamp/zero`` with `.notHolder` and `.refused`).
+    ///   - tags: The value's tags, encoded as in ``ValueTags/bytes``.
+    ///   - ttl: The lifetime from the stamp's time, or `nil` for no expiry. It is rounded down to 64 ms and capped at about four years.
+    ///   - now: The current time on the clock that `mint` uses.
+    ///   - mint: Receives the key's latest known stamp and returns the new stamp. It is called once, under the shard's lock, unless the
+    ///     result is `.notHolder`. If it returns `nil` or a stamp that is not higher, nothing changes except for evictions to make room.
+    /// - Returns: The result and the new stamp, which is ``Stamp/zero`` for `.notHolder` and `.refused`.
     package func set(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), ttl: Duration?, now: Tick,
         mint: (Stamp) -> Stamp?
@@ -31,12 +30,12 @@ extension ByteStore {
         }
     }
 
-    /// Writes a tombstone, also for a key that is not held. As ``set(_:_:value:tags:ttl:now:mint:)``; `.forgotten`: the floor alone keeps the
-    /// removal.
+    /// Writes a tombstone, even if the key has no entry. This works like ``set(_:_:value:tags:ttl:now:mint:)``. A result of `.forgotten`
+    /// means that only the eviction watermark records the removal.
     /// - Parameters:
-    ///   - version: of the data source, in caches that have versions. Nil there: what is held is dropped, whatever its version, and the answer
-    ///     is `.forgotten`.
-    ///   - keep: until when the tombstone is held, if memory allows.
+    ///   - version: The source version, for versioned caches. If it is `nil` for such a cache, the entry is dropped whatever its version,
+    ///     and the result is `.forgotten`.
+    ///   - keep: The time until which the tombstone is kept, if memory allows.
     package func remove(
         _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keep: Tick, now: Tick, mint: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
@@ -52,8 +51,8 @@ extension ByteStore {
         return withUnsafeBytes(of: version.bigEndian) { body(.tombstone($0, keep: keep)) }
     }
 
-    /// Applies a value that somebody stamped: a fill, another peer's write, a transferred entry. The caller has
-    /// made sure that the stamp is not too far ahead of the clock.
+    /// Applies a value that already has a stamp, such as a loaded value, a replicated write or a transferred entry. The caller must have
+    /// checked that the stamp is not too far ahead of the clock.
     package func apply(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), stamp: Stamp,
         ttl: Duration?,
@@ -68,7 +67,7 @@ extension ByteStore {
         }
     }
 
-    /// Applies a removal that somebody stamped.
+    /// Applies a removal that already has a stamp.
     package func applyTombstone(
         _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, stamp: Stamp, keep: Tick, now: Tick
     ) -> WriteResult {
@@ -79,9 +78,9 @@ extension ByteStore {
         }
     }
 
-    /// Drops what is held for the key and raises the bucket's floor to its stamp.
-    /// - Parameter limit: only what has a stamp below it; nil: whatever is held.
-    /// - Returns: whether anything was dropped that was not cleared with its cache.
+    /// Drops a key's entry and raises the bucket's eviction watermark to the entry's stamp.
+    /// - Parameter limit: If it is not `nil`, the entry is only dropped if its stamp is lower.
+    /// - Returns: Whether an entry was dropped that had not already been cleared.
     package func drop(_ id: KeyID, _ key: RawSpan, below limit: Stamp? = nil) -> Bool {
         withShard(of: id, key) { shard, key in
             let handle = shard.find(id, key)
@@ -114,14 +113,13 @@ extension ByteStore {
                 return (result, stamp)
             case .again: break
             case .blocked(let donor):
-                // No lock is held here. When nobody has anything to give, the next round settles it.
+                // No lock is held here. If no other shard can free a page, the next attempt is the last one.
                 if makePages(1, from: donor, except: own) == 0, !mayChooseDonor { rounds = Self.roundsMax }
             }
         }
     }
 
-    /// Evicts in other shards, from `donor` on and once round, until `pages` went to the pool.
-    /// - Returns: how many did.
+    /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.
     func makePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<ShardCell>?) -> Int {
         var given = 0
         for step in 0..<shardCount where given < pages {

@@ -1,57 +1,57 @@
+// PeerCacheStore keeps the encoded entries that a peer owns or replicates, within a fixed memory limit. The engine calls `ByteStore`, which
+// routes each key to a `Shard`. A shard has a hash index (`ShardIndex`), a slab allocator (`Slab`) over the shared `Arena`, eviction lists
+// (`ValueOrder` and the Policy folder), a `TimerWheel` for expiry, and the eviction watermarks of its slots.
+
 package import PeerCacheCore
 internal import Synchronization
 
-/// One shard behind its lock. Its address never changes.
+/// A shard and the lock that protects it. Its address never changes.
 struct ShardCell: ~Copyable {
     let lock: Lock<Shard>
 
     init(_ shard: consuming sending Shard) { lock = Lock(shard) }
 }
 
-/// What this peer owns or replicates, as bytes, within one limit: StoreLayout.md, "Rules of the byte store".
+/// Stores the entries that this peer owns or replicates, as bytes, within one memory limit (StoreLayout.md, "Rules of the byte store").
 ///
-/// Shards over contiguous ranges of slots, each with one lock; memory in pages of 16 KiB that shards take from one pool. It reads no clock
-/// and draws nothing at random. A writer takes one shard's lock at a time, for no longer than it takes to handle a few hundred entries;
-/// nobody suspends. Readers of short values take no lock and allocate nothing. `mint`, and the bodies of `forEach`, run under a shard's
-/// lock: they must be short and must not call the store.
+/// Each shard covers a contiguous range of slots and has its own lock. The store is deterministic, because it reads no clock and uses no
+/// randomness. A writer holds one shard's lock at a time, for at most a few hundred entries, and no method suspends. Reads of short values
+/// take no lock and do not allocate. Closures that run under a shard's lock, such as `mint`, must be short and must not call the store.
 ///
-/// Nothing that a peer or a user can send traps: unknown caches, absent slots, keys and values of any length, stamps and ttls of any size
-/// have an answer.
-package final class ByteStore: @unchecked Sendable {  // unchecked: the pointers never change, and what they lead to has its own lock
-    /// Smallest limit.
+/// No input from a peer or user can cause a trap, including unknown caches and slots, and keys, values, stamps and TTLs of any size.
+package final class ByteStore: @unchecked Sendable {  // The pointers never change, and their targets are synchronized.
     package static let limitMin = 1 << 20
     private static let shardsMax = 256
-    /// More than most caches have: a policy's tables begin too small rather than too large.
+    /// This is more than most caches need per entry, so that the eviction policy's tables start too small rather than too large.
     private static let bytesPerEntryExpected = 2048
 
     let shardCount: Int
-    /// slot >> shardShift is the shard.
+    /// A slot's shard number is `slot >> shardShift`.
     let shardShift: Int
     let cells: UnsafeMutablePointer<ShardCell>
     let shared: StoreShared
-    /// What readers without a lock need, in one place.
     let reader: StoreReader
-    /// Bytes that no eviction gives back.
+    /// The memory that eviction cannot free.
     let fixedBytes: Int
-    /// ``setLimit(_:)`` goes no lower.
+    /// The lowest limit that ``setLimit(_:)`` can set.
     let limitFloor: Int
     let upkeep = Lock(Upkeep())
     let expiryHand = Atomic<Int>(0)
-    /// Cache floors raised so far.
+    /// The number of times that a cache has been cleared.
     let clearings = Atomic<Int>(0)
-    /// Caches with a quota.
+    /// The indices of the caches that have a quota.
     let quotas = Lock<[UInt16]>([])
     let reloadableCaches = Lock<[CacheIndex]>([])
     private let fixedMemory: PageSource.Reservation
     private let pages: PageSource
 
     /// - Parameters:
-    ///   - limit: bytes that everything together may take, at least 1 MiB. More than 32 GiB are not used.
-    ///   - shards: a power of two in 1...256, with 64 KiB of the limit each. Nil: the largest up to limit / 16 MiB, 1...32, but
-    ///     up to 8 from 4 MiB each.
-    ///   - pages: where memory comes from.
-    ///   - limitMax: what ``setLimit(_:)`` may ask for later; nil: four times the limit.
-    ///   - isExact: under ``PolicyKind/lru`` each hit moves its entry to the front; else the first one of an era does.
+    ///   - limit: The total memory limit in bytes, which must be at least 1 MiB. The store never uses more than 32 GiB.
+    ///   - shards: A power of two in `1...256`, with at least 64 KiB of the limit per shard. If it is `nil`, the store uses up to 8 shards
+    ///     of at least 4 MiB each, or up to 32 shards of at least 16 MiB each.
+    ///   - pages: The source of the store's memory.
+    ///   - limitMax: The highest limit that ``setLimit(_:)`` may set later. The default is four times `limit`.
+    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only on its first hit in an era.
     package init(
         limit: Int, policy: PolicyKind = .lru, shards: Int?, pages: PageSource = PageSource(), limitMax: Int? = nil,
         isExact: Bool = false
@@ -111,14 +111,12 @@ package final class ByteStore: @unchecked Sendable {  // unchecked: the pointers
 
     static func powerOfTwo(atMost number: Int) -> Int { 1 << (Int.bitWidth - 1 - max(1, number).leadingZeroBitCount) }
 
-    /// The shard of a slot; nil when there is no such slot.
     @inline(__always)
     func shard(ofSlot slot: Int) -> UnsafeMutablePointer<ShardCell>? {
         guard slot >= 0, slot < Slot.count else { return nil }
         return cells + slot >> shardShift
     }
 
-    /// The shard of a key.
     @inline(__always)
     func shard(of id: KeyID) -> UnsafeMutablePointer<ShardCell> {
         cells + Slot(hash: id.hash).index &>> shardShift
@@ -130,9 +128,11 @@ package final class ByteStore: @unchecked Sendable {  // unchecked: the pointers
         key.withUnsafeBytes { key in shard(of: id).pointee.lock.withLock { body(&$0, key) } }
     }
 
-    /// What is held for the key: values, tombstones, expired ones too, but nothing at or below its cache's floor. Changes no order.
+    /// Returns the metadata of a key's entry, including tombstones and expired entries, but not cleared ones. This does not affect the
+    /// eviction order.
     package func held(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.held(id, $1)?.info } }
 
-    /// The stamp that a write must exceed: of what is held, else the higher of the bucket's and the cache's floor; above the stamp of what was removed with a tag.
+    /// Returns the key's latest known stamp, which a write must exceed. This is the entry's stamp or, without an entry, the higher of the
+    /// bucket's and the cache's watermarks. If the value was removed by a tag, the result is above the value's stamp.
     package func guardStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.guardStamp(id, $1) } }
 }

@@ -1,26 +1,26 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// What all shards share about one cache: its floor and its quota.
+/// The settings and the watermark of one cache, which all shards share.
 struct CacheCell: ~Copyable {
-    /// Clock of the cache's floor; rises only, but for a peer that starts over. The origin is kept under the table's lock, as the two together do not fit in one word:
-    /// it is only asked for when clocks are equal.
+    /// The clock of the stamp up to which the cache was cleared. It only decreases when the peer's clock moves backwards. The stamp's
+    /// origin does not fit into the same word, so it is kept under the table's lock. It is only needed if two clocks are equal.
     let floorClock = Atomic<UInt64>(0)
-    /// Most bytes; 0: none of its own.
+    /// The quota in bytes, or 0 if the cache has none.
     let quota = Atomic<Int>(0)
-    /// Whether its values begin with a ``SourceVersion``.
+    /// Whether the cache's values begin with a ``SourceVersion``.
     let isVersioned = Atomic<Bool>(false)
-    /// Ticks for which values are held after their time to live.
+    /// The stale window in ticks.
     let afterlife = Atomic<UInt32>(0)
 }
 
-/// What one shard holds of one cache. Written under the shard's lock only, so without an exchange; read by everybody.
+/// The usage counters of one cache in one shard. Any thread may read them. They are only written under the shard's lock, so updates need no
+/// read-modify-write instructions.
 struct CacheCounts: ~Copyable {
     private let entries = Atomic<Int>(0)
     private let tombstones = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
     private let valueBytes = Atomic<Int>(0)
-    /// Entries dropped for room, since the start.
     private let evictions = Atomic<Int>(0)
 
     var evictionsNow: Int { evictions.load(ordering: .relaxed) }
@@ -28,7 +28,7 @@ struct CacheCounts: ~Copyable {
     @inline(__always)
     func addEviction() { evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed) }
 
-    /// Of these, those of values: what a quota bounds.
+    /// The bytes used by values, without tombstones. This is what a quota limits.
     var valueBytesNow: Int { valueBytes.load(ordering: .relaxed) }
 
     @inline(__always)
@@ -49,8 +49,8 @@ struct CacheCounts: ~Copyable {
     }
 }
 
-/// The caches of a store, by index and by name. Cells are in pages of 16 that never move, so reading one takes no lock; behind the cells of
-/// a page each shard has its counts in lines of its own.
+/// The registry of a store's caches, by index and by name. Cells are allocated in pages of 16 that never move, so reading a cell takes no
+/// lock. In each page the cells are followed by the usage counters, with separate cache lines for each shard.
 struct CacheTable: ~Copyable {
     static let cachesMax = 4096
     static let nameBytesMax = 128
@@ -58,7 +58,6 @@ struct CacheTable: ~Copyable {
     private static let pageCount = cachesMax / perPage
     private static let cellsBytes = perPage * MemoryLayout<CacheCell>.stride
     private static let countsBytes = perPage * MemoryLayout<CacheCounts>.stride
-    /// Bytes counted for the directory of pages.
     static let directoryCharge = AllocatorClass.charge(pageCount * MemoryLayout<Page>.stride)
 
     private typealias Page = Atomic<UnsafeMutableRawPointer?>
@@ -66,7 +65,7 @@ struct CacheTable: ~Copyable {
     private struct Names {
         var list: [String] = []
         var indices: [String: UInt16] = [:]
-        /// Origin of each cache's floor.
+        /// The origin part of each cache's watermark.
         var floorOrigins: [UInt32] = []
     }
 
@@ -81,13 +80,13 @@ struct CacheTable: ~Copyable {
     }
 
     deinit {
-        for number in 0..<Self.pageCount { pages[number].load(ordering: .relaxed)?.deallocate() }  // nothing in it needs an end
+        for number in 0..<Self.pageCount { pages[number].load(ordering: .relaxed)?.deallocate() }  // The cells need no deinitialization.
         pages.deinitialize(count: Self.pageCount)
         pages.deallocate()
     }
 
     private var pageBytes: Int { Self.cellsBytes + shards * Self.countsBytes }
-    private var pageCharge: Int { AllocatorClass.charge(pageBytes + 64) }  // room to align it
+    private var pageCharge: Int { AllocatorClass.charge(pageBytes + 64) }  // The extra 64 bytes allow for alignment.
 
     private func makePage() -> UnsafeMutableRawPointer {
         let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: 64)
@@ -98,7 +97,7 @@ struct CacheTable: ~Copyable {
         return page
     }
 
-    /// Bytes counted for a name: text, list, and its share of the dictionary while that grows.
+    /// Returns the bytes charged for a name, which cover its text, its list element and its share of the growing dictionary.
     static func nameCharge(_ name: String) -> Int { AllocatorClass.charge(name.utf8.count + 32) + 128 }
 
     @inline(__always)
@@ -106,13 +105,12 @@ struct CacheTable: ~Copyable {
         Int(cache) < Self.cachesMax ? pages[Int(cache) / Self.perPage].load(ordering: .acquiring) : nil
     }
 
-    /// Nil when no such cache is registered. One or two loads, no lock.
+    /// Returns a cache's cell, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
     @inline(__always)
     func cell(_ cache: UInt16) -> UnsafeMutablePointer<CacheCell>? {
         page(cache).map { $0.assumingMemoryBound(to: CacheCell.self) + Int(cache) % Self.perPage }
     }
 
-    /// What a shard holds of the cache; nil when no such cache is registered.
     @inline(__always)
     func counts(_ cache: UInt16, shard: Int) -> UnsafeMutablePointer<CacheCounts>? {
         guard let page = page(cache) else { return nil }
@@ -120,19 +118,17 @@ struct CacheTable: ~Copyable {
         return counts + (shard &* Self.perPage &+ Int(cache) % Self.perPage)
     }
 
-    /// Bytes of the cache's values in all shards. O(shards).
+    /// Returns the bytes used by a cache's values in all shards, in O(shards).
     func valueBytes(_ cache: UInt16) -> Int {
         var bytes = 0
         for shard in 0..<shards { bytes &+= counts(cache, shard: shard)?.pointee.valueBytesNow ?? 0 }
         return bytes
     }
 
-    /// Entries of the cache that all shards have dropped for room. O(shards).
     func evictions(_ cache: UInt16) -> Int {
         (0..<shards).reduce(0) { $0 &+ (counts(cache, shard: $1)?.pointee.evictionsNow ?? 0) }
     }
 
-    /// What all shards hold of the cache. O(shards).
     func usage(_ cache: UInt16) -> CacheUsage {
         var usage = CacheUsage()
         for shard in 0..<shards {
@@ -144,7 +140,7 @@ struct CacheTable: ~Copyable {
 
     enum Registration: Sendable { case index(UInt16), full, needs(bytes: Int) }
 
-    /// The index of this name, old or new. Bytes for a new one are taken from the budget first.
+    /// Returns the index for a cache name. If the name is new, its memory is reserved from the budget before it is added.
     func register(_ name: String, _ budget: borrowing ByteBudget) -> Registration {
         names.withLock { names in
             if let known = names.indices[name] { return .index(known) }
@@ -163,10 +159,9 @@ struct CacheTable: ~Copyable {
         }
     }
 
-    /// Caches registered.
     var count: Int { names.withLock { $0.list.count } }
 
-    /// Bytes counted for pages and names. O(caches).
+    /// The bytes charged for the pages and names. Computing this takes O(caches).
     var charge: Int {
         names.withLock { names in
             let pages = (names.list.count + Self.perPage - 1) / Self.perPage
@@ -177,9 +172,9 @@ struct CacheTable: ~Copyable {
     @inline(__always)
     func isVersioned(_ cache: UInt16) -> Bool { cell(cache)?.pointee.isVersioned.load(ordering: .relaxed) ?? false }
 
-    // MARK: Floors
+    // MARK: Watermarks
 
-    /// False when the floor was as high already, or the cache is unknown.
+    /// Raises a cache's watermark. Returns `false` if it was already as high, or if the cache is unknown.
     func raiseFloor(_ cache: UInt16, to stamp: Stamp) -> Bool {
         names.withLock { names in
             guard Int(cache) < names.list.count, let cell = cell(cache) else { return false }
@@ -191,7 +186,7 @@ struct CacheTable: ~Copyable {
         }
     }
 
-    /// As if no cache had been cleared. Only while no slot is held.
+    /// Resets the watermarks of all caches. Call this only while no slot is held.
     func forgetFloors() {
         names.withLock { names in
             for cache in names.list.indices {
@@ -201,17 +196,17 @@ struct CacheTable: ~Copyable {
         }
     }
 
-    /// The floor of a cache, ``Stamp/zero`` unless it was cleared once.
+    /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was.
     func floor(_ cache: UInt16) -> Stamp {
         guard let cell = cell(cache) else { return .zero }
-        if cell.pointee.floorClock.load(ordering: .acquiring) == 0 { return .zero }  // no cache is cleared in 1970
+        if cell.pointee.floorClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
         return names.withLock { names in
             guard Int(cache) < names.floorOrigins.count else { return .zero }
             return Stamp(clock: cell.pointee.floorClock.load(ordering: .relaxed), origin: names.floorOrigins[Int(cache)])
         }
     }
 
-    /// Whether an entry of this stamp is at or below its cache's floor. One load, unless the clocks are equal.
+    /// Returns whether a stamp is at or below its cache's watermark. This takes a single load unless the clocks are equal.
     @inline(__always)
     func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
         guard let cell = cell(cache) else { return false }

@@ -6,7 +6,7 @@ package import PeerCacheCore
 /// would let the expiry of one cache's entries reject the older entries of another. A cache's own watermark is an upper limit on it, so an
 /// entry is rejected only if the same cache has dropped a newer one.
 struct CacheWatermarks: Sendable {
-    /// By cache index. `nil` means that the bucket's watermark applies without a limit.
+    /// The watermarks by cache index. `nil` means that the bucket's watermark applies without a limit.
     private var stamps: [Stamp?] = []
 
     subscript(cache: UInt16) -> Stamp? { Int(cache) < stamps.count ? stamps[Int(cache)] : nil }

@@ -2,12 +2,12 @@ internal import PeerCacheCore
 
 /// The eviction watermarks that apply to a cache while its entries are being transferred into a slot.
 ///
-/// The slot's own watermarks would reject the older entries that are still to arrive. So until the transfer ends, an entry is judged only by
-/// the watermarks of its source, and by what has been dropped of the same key. The slot's watermarks keep rising, and apply again afterwards.
+/// The slot's own watermarks would reject the older entries that are still to arrive. So during the transfer, an entry is checked only
+/// against the source's watermarks and earlier drops of the same key. The slot's watermarks keep rising, and apply again afterwards.
 struct EnteringFloors: Sendable {
     private struct Entering {
         let cache: UInt16
-        /// By bucket. It is empty while all are zero.
+        /// The watermark of each bucket. The array is empty while all of them are zero.
         var floors: [Stamp] = []
         /// The keys that were dropped during the transfer, by the upper half of their hash.
         var dropped: [(hash: UInt32, stamp: Stamp)] = []
@@ -21,7 +21,7 @@ struct EnteringFloors: Sendable {
         }
     }
 
-    /// The limit for each slot and cache. Beyond it, the drop with the oldest stamp raises the watermark of its whole bucket.
+    /// The maximum number of drops recorded per slot and cache. Beyond it, the oldest drop raises the watermark of its whole bucket.
     private static let droppedMax = 16
     private var slots: [Int: [Entering]] = [:]  // Used only for lookups.
 

@@ -1,21 +1,21 @@
 package import PeerCacheCore
 
-/// One held value or tombstone, without its bytes: 48 bytes of the arena.
+/// A reference to the 48-byte header of a value or tombstone in the arena. The key and value are stored separately, in chunks.
 ///
-/// Readers without a lock look at bytes 0...31, or with an outdated handle at any: all words are read and written atomically. What is behind
-/// byte 31 belongs to the shard's lock. A handle is the offset in the arena / 16; 0 is none.
+/// Lock-free readers read bytes 0...31, and the rest belongs to the shard's lock. All words are still accessed atomically, because a reader
+/// with a stale handle may read any of them. A handle is the arena offset divided by 16, and 0 means no entry.
 struct EntryRef {
     static let bytes = 48
-    /// Those that readers without a lock look at.
+    /// The length of the prefix that lock-free readers read.
     static let readableBytes = 32
 
-    //  0 hash UInt32 (the top half), chunk UInt32 (offset / 8; 0: the entry is free)
-    //  8 contentBytes UInt32 (top bit: the loader found no value; the four below it: the length code of the tags),
+    //  0 hash UInt32 (the upper half), chunk UInt32 (offset / 8, or 0 if the entry is free)
+    //  8 contentBytes UInt32 (the top bit marks an absent value, and the next four bits are the length code of the tags),
     //    expiry UInt32 (valid if `expires`)
     // 16 clock UInt64
     // 24 origin UInt32, cache UInt16, state UInt8, era UInt8
-    // 32 newer UInt32, older UInt32: the policy's list
-    // 40 timerNext UInt32, timerBack UInt32: the wheel's list
+    // 32 newer UInt32, older UInt32 (links of the eviction list)
+    // 40 timerNext UInt32, timerBack UInt32 (links of the timer wheel)
     let address: UnsafeMutableRawPointer
 
     struct State {
@@ -27,7 +27,7 @@ struct EntryRef {
 
         init(bits: UInt8) { self.bits = bits }
 
-        /// - Parameter policy: bits of ``PolicyState`` to carry on.
+        /// - Parameter policy: The ``PolicyState`` bits to preserve.
         init(isTombstone: Bool, isChain: Bool, expires: Bool, policy: UInt8) {
             bits =
                 (isTombstone ? Self.tombstone : 0) | (isChain ? Self.chain : 0) | (expires ? Self.expiring : 0)
@@ -46,20 +46,22 @@ struct EntryRef {
         @inline(__always) get { Words.load32(address + 4) }
         nonmutating set { Words.store32(address + 4, newValue) }
     }
-    /// Of the value and the tags before it.
+    /// The combined length of the tags and the value.
     var contentBytes: UInt32 {
         @inline(__always) get { Words.load32(address + 8) & Self.contentBytesMax }
     }
     static let contentBytesMax: UInt32 = 1 << 27 - 1
-    /// Tags that the content begins with, including padding. To readers without a lock a value with tags looks too long, so they take the lock.
+    /// The number of tags, including padding. The count is encoded in the upper bits of the length field. A tagged value therefore looks
+    /// too long to lock-free readers, and they take the lock.
     var tagCount: UInt8 {
         @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: Words.load32(address + 8) &>> 27 & 15)) }
     }
-    /// Stands for "the loader found no value". It has no bytes, and lies among the values. To readers without a lock it looks too long, too.
+    /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value. The flag is the
+    /// top bit of the length field, so lock-free readers take the lock for these entries too.
     var isAbsence: Bool {
         @inline(__always) get { Words.load32(address + 8) & Self.absence != 0 }
     }
-    /// In place of the length of a value.
+    /// The length field of an entry that records an absent value.
     static let absence: UInt32 = 1 << 31
     var expiry: UInt32 {
         @inline(__always) get { Words.load32(address + 12) }
@@ -70,7 +72,7 @@ struct EntryRef {
     var origin: UInt32 {
         @inline(__always) get { Words.load32(address + 24) }
     }
-    /// cache, state and era.
+    /// The cache index, state and era, packed into one word.
     private var tail: UInt32 {
         @inline(__always) get { Words.load32(address + 28) }
         nonmutating set { Words.store32(address + 28, newValue) }
@@ -104,8 +106,7 @@ struct EntryRef {
         nonmutating set { Words.store32(address + 44, newValue) }
     }
 
-    /// Sets everything that readers look at.
-    /// - Parameter length: see ``WriteRequest/length``.
+    /// Writes all fields that lock-free readers read. `length` is encoded as in ``WriteRequest/length``.
     @inline(__always)
     func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: UInt32, stamp: Stamp, cache: UInt16, state: State, era: UInt8) {
         Words.store32(address, hash)
@@ -118,7 +119,7 @@ struct EntryRef {
     }
 
     var stamp: Stamp { Stamp(clock: clock, origin: origin) }
-    /// The lower half of its hash is zero, because the store does not keep it.
+    /// The key's ID. The lower half of its hash is zero, because the store does not keep it.
     var id: KeyID { KeyID(hash: UInt64(hash) << 32, cache: CacheIndex(cache)) }
     var slot: Int { Int(hash >> 18) }
 
@@ -131,11 +132,10 @@ struct EntryRef {
         return info
     }
 
-    /// Bytes counted for an entry beside its chunks: its share of an entry page and of the index.
+    /// The bytes charged for an entry's header and its share of the index, without its chunks.
     static let ownCharge = 56
 
-    /// Bytes counted for the entry.
-    /// - Parameter base: of the arena that its chunks lie in.
+    /// Returns the bytes charged for the entry, including its chunks. `base` is the base address of the arena.
     @inline(__always)
     func charge(_ base: UnsafeMutableRawPointer) -> Int {
         let keyBytes = Int((base + Int(chunk) &* 8).load(as: UInt16.self))
@@ -146,29 +146,30 @@ struct EntryRef {
     func isDead(at now: Tick) -> Bool { state.expires && now.isAtOrAfter(Tick(expiry)) }
 }
 
-/// Where entries lie: turns handles into entries.
-package struct EntryMemory: @unchecked Sendable {  // unchecked: an address and nothing else; who follows it holds the lock
-    /// Handle 0 lies here and is none.
+/// Resolves entry handles to addresses in the arena, for the index, the timer wheel and the eviction policies.
+package struct EntryMemory: @unchecked Sendable {  // This is only an address. Its users hold the shard's lock.
+    /// The base address of the arena. It corresponds to handle 0, which is never a valid entry.
     let base: UnsafeMutableRawPointer
 
     @inline(__always)
     subscript(handle: UInt32) -> EntryRef { EntryRef(address: base + Int(handle) &* 16) }
 }
 
-/// When an entry dies.
+/// Computes when an entry expires.
 package enum Lifetime {
-    /// Four years and four months, less 18 hours so that a clock stepped back does not make the expiry compare as past.
+    /// The longest lifetime, about 4.3 years. It is 18 hours short of the horizon, so a clock that steps back does not expire the entry.
     static let ticksMax = Int64(Tick.horizon) - (1 << 20)
 
-    /// (stamp milliseconds + ttl) / 64, rounded down and so equal on all holders, and `afterlife` ticks more; at most ``ticksMax`` after `now`.
-    /// Nil: already dead at `now`, as with every ttl that is not positive when there is no afterlife. Total: no ttl and no stamp overflows.
+    /// Returns the stamp's time plus `ttl`, rounded down to a tick so that all replicas agree, plus the stale window. The result is at most
+    /// ``ticksMax`` after `now`, and no input can overflow. Returns `nil` if the entry has already expired, which is always the case if
+    /// `ttl` is not positive and there is no stale window.
     package static func expiry(of stamp: Stamp, ttl: Duration, afterlife: UInt32 = 0, now: Tick) -> Tick? {
         guard ttl > .zero || afterlife > 0 else { return nil }
         let (seconds, attoseconds) = ttl.components
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1000)
         let (milliseconds, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000_000_000)
         let life = overflow || overflowed ? UInt64(Int64.max) : UInt64(max(0, milliseconds))
-        // 48 bits and 63 bits: the sum fits in 64. What is left after the shift fits in 58, so nothing below can overflow either.
+        // The sum of a 48-bit and a 63-bit number fits in 64 bits. After the shift it fits in 58, so the next line cannot overflow.
         let ticks = Int64((stamp.milliseconds + life) >> 6) - Int64(stamp.milliseconds >> 6)
         let left = Int64(now.distance(to: Tick(milliseconds: stamp.milliseconds))) + ticks + Int64(afterlife)
         guard left > 0 else { return nil }

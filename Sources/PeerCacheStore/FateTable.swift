@@ -1,30 +1,30 @@
 internal import PeerCacheCore
 
-/// What became of an entry that is not held any more.
+/// The reason why a key's value was removed from the store.
 package enum KeyFate: UInt8, Hashable, Sendable {
-    /// Its time was over.
+    /// The value's TTL ended.
     case expired = 1
-    /// It gave way to others, or a value that replaced it could not be kept.
+    /// The value was evicted to make room, or its replacement could not be stored.
     case evicted
-    /// By its key, or with everything in its cache.
+    /// The key was removed, or its whole cache was cleared.
     case removed
-    /// With one of its tags.
+    /// One of the value's tags was removed.
     case tagged
 }
 
-/// What became of the entries that went last: half a byte for each that is held, and another half for what tells them apart. Looked at after a miss only.
+/// Remembers why recently removed entries were removed, so that a miss can report its cause. It takes one byte per stored entry.
 ///
-/// A line remembers 27 entries, the newest in place of its oldest: 13 bits of the hash and three of the fate. So of 300 keys that were never held one has a
-/// fate.
+/// Each cache line is a ring buffer of 27 records, each with 13 bits of the key's hash and 3 bits for the cause. Hash collisions therefore
+/// give a cause to about one in 300 keys that were never stored.
 struct FateTable: ~Copyable {
     static let cellsPerLine = 27
 
-    // Cells of 16 bits, in the upper half of the last word of them the next one's place, then two ticks: when the line began at its first cell again, and
-    // of its newest cell.
+    // A line has 27 cells of 16 bits and a 16-bit cursor, followed by two ticks: the time when the ring last wrapped around to its first
+    // cell, and the time of its newest cell.
     private static let turnOffset = 56, newestOffset = 60
 
     private var table = LineTable()
-    /// The most entries that there were since ``expectNothing()``: those that go at once are to be remembered, too.
+    /// The peak entry count since ``expectNothing()``. The table is sized by the peak, so that it can record a mass removal.
     private var entriesMax = 0
 
     init() {}
@@ -32,7 +32,7 @@ struct FateTable: ~Copyable {
     var bytes: Int { table.bytes }
     var pieces: Int { table.wholePieces }
 
-    /// O(1), one cache line.
+    /// Records a removal in O(1), touching one cache line.
     mutating func insert(_ hash: UInt32, _ fate: KeyFate, now: Tick) {
         guard table.lines > 0 else { return }
         let line = table.line(hash), cursor = Self.cursor(line)
@@ -42,16 +42,16 @@ struct FateTable: ~Copyable {
         Words.store32(line + Self.newestOffset, now.value)
     }
 
-    /// The last fate of a hash, and about when that was: between two entries that went the time is divided evenly. Nil: none is known. O(1), one cache line.
+    /// Returns the latest recorded cause for a hash, if any, and its time, which is interpolated. This reads one cache line.
     func last(_ hash: UInt32) -> (fate: KeyFate, at: Tick)? {
         guard table.lines > 0 else { return nil }
-        // Up to the number of cells: the turn's last cell belongs to it.
+        // The cursor does not wrap to zero here, so that the last cell still counts as part of the current lap.
         let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
         for age in 1...Self.cellsPerLine {
             let place = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, place)
             guard cell >> 3 == tag, let fate = KeyFate(rawValue: UInt8(cell & 7)) else { continue }
             let turn = Tick(Words.load32(line + Self.turnOffset))
-            // Of what went before the line's last turn nothing more is known than that.
+            // For a record from the previous lap, the start of the current lap is the only known bound on its time.
             guard place < cursor else { return (fate, turn) }
             let span = Int64(max(0, turn.distance(to: Tick(Words.load32(line + Self.newestOffset)))))
             return (fate, turn.later(by: UInt32(span * Int64(place) / Int64(max(1, cursor - 1)))))
@@ -66,7 +66,8 @@ struct FateTable: ~Copyable {
 
     mutating func expectNothing() { entriesMax = 0 }
 
-    /// A byte for each entry, but 512 at least: the table rounds up to 8 lines, and from 256 on by 64.
+    /// The target number of lines, for one byte per entry and at least 512 bytes. The result is rounded down, because `LineTable` rounds
+    /// sizes up to a multiple of 8 lines, and by up to 64 lines above 256.
     private var lines: Int {
         let lines = entriesMax / LineTable.lineBytes
         return entriesMax == 0 ? 0 : lines <= 256 ? max(8, lines / 8 * 8) : max(256, lines - 64)
@@ -75,7 +76,7 @@ struct FateTable: ~Copyable {
     @inline(__always)
     var isResizeDue: Bool { table.isResizeDue(to: lines) }
 
-    /// One step towards the right size. False when memory was refused.
+    /// Takes one step towards the target size. Returns `false` if memory was refused.
     mutating func resize(_ memory: some PolicyMemory) -> Bool {
         table.resize(to: lines, memory)
     }
@@ -84,7 +85,7 @@ struct FateTable: ~Copyable {
 
     // MARK: Cells
 
-    /// Independent of the lowest bits, which pick the line.
+    /// Returns 13 bits that are independent of the hash's lowest bits, which select the line.
     @inline(__always)
     private static func tag(_ hash: UInt32) -> UInt32 { ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19 }
 

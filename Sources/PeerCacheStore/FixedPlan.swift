@@ -1,11 +1,11 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Where the tables of a store that never grow lie: words of the index, floors, and per shard the gate, timer wheel, classes and eras.
+/// The memory layout of a store's fixed-size tables: index roots, watermarks, sequence locks, timer wheels, size classes and era times.
 struct FixedPlan {
     let shards: Int
     let floorsPerSlot: Int
-    /// Ranges of the index, a power of two.
+    /// The number of index roots, which is a power of two.
     let roots: Int
     private let slotBytes: Int
     private let gateOffset: Int
@@ -17,7 +17,7 @@ struct FixedPlan {
     init(limit: Int, shards: Int) {
         self.shards = shards
         floorsPerSlot = min(BucketIndex.perSlot, ByteStore.powerOfTwo(atMost: limit >> 20))
-        // Few, so that they stay in the cache and a small cache has dense blocks; directories do the rest.
+        // With few roots, they stay in the CPU cache and a small store has dense blocks. Larger stores add directories.
         roots = max(shards, min(1024, max(128, ByteStore.powerOfTwo(atMost: limit >> 13))))
         slotBytes = SlotTable.tableBytes(slots: Slot.count / shards, floorsPerSlot: floorsPerSlot)
         gateOffset = (roots * 4 + 127) & ~127
@@ -25,7 +25,7 @@ struct FixedPlan {
         bytes = (tables + shards * (Self.tableBytes + slotBytes) + 4095) & ~4095
     }
 
-    /// hash >> rootShift is the range.
+    /// The root for a hash is `hash >> rootShift`.
     var rootShift: UInt32 { UInt32(32 - roots.trailingZeroBitCount) }
 
     func roots(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutablePointer<Atomic<UInt32>> {
@@ -34,7 +34,7 @@ struct FixedPlan {
 
     func gates(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer { fixed + gateOffset }
 
-    /// - Parameter fixed: ``bytes`` zero bytes that live as long.
+    /// Creates a shard. `fixed` must point to ``bytes`` zeroed bytes that outlive it.
     func shard(
         _ number: Int, fixed: UnsafeMutableRawPointer, shared: StoreShared, policy: PolicyKind, isExact: Bool, entriesExpected: Int
     ) -> Shard {

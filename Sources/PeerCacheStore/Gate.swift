@@ -1,38 +1,37 @@
 internal import Synchronization
 
-/// What readers without a lock share with the writer of a shard: one cache line.
+/// The sequence lock of a shard, which lets readers detect concurrent writes without locking. It has its own cache line.
 ///
-/// The sequence is odd while something that a reader follows is changing. A reader notes it before, reads whatever it finds, and believes
-/// it only if the sequence is even and the same after (Lameter, "Effective Synchronization on Linux/NUMA Systems", 2005).
-struct Gate: @unchecked Sendable {  // unchecked: an address; what lies there is atomic
+/// The sequence number is odd while a writer changes data that readers can reach. A read is only valid if the number was even before it and
+/// is unchanged after it (Lameter, "Effective Synchronization on Linux/NUMA Systems", 2005).
+struct Gate: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
     static let bytes = 128
 
     private let address: UnsafeMutableRawPointer
 
-    /// - Parameter address: ``bytes`` zero bytes that live as long.
+    /// - Parameter address: Points to ``bytes`` zeroed bytes that outlive this value.
     init(_ address: UnsafeMutableRawPointer) { self.address = address }
 
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { address.assumingMemoryBound(to: Atomic<UInt64>.self) }
-    /// Which hits the shard wants to hear of.
     @inline(__always)
     var era: ReaderEra { ReaderEra(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
 
-    /// Runs a change of what readers follow. Under the shard's lock; as short as can be.
+    /// Runs a change to data that lock-free readers can reach. The caller must hold the shard's lock, and `body` should be short.
     @inline(__always)
     func change(_ body: () -> Void) {
         let number = sequence.pointee.load(ordering: .relaxed)
         sequence.pointee.store(number &+ 1, ordering: .relaxed)
-        // A reader that sees any word of the change then also sees the odd number.
+        // The fence ensures that a reader that sees any part of the change also sees the odd number.
         atomicMemoryFence(ordering: .releasing)
         body()
         sequence.pointee.store(number &+ 2, ordering: .releasing)
     }
 
-    /// The number to compare later; odd: a change is going on.
+    /// Starts a read and returns the sequence number. An odd number means that a change is in progress.
     @inline(__always)
     func begin() -> UInt64 { sequence.pointee.load(ordering: .acquiring) }
 
-    /// Whether everything read since ``begin()`` belongs together.
+    /// Returns whether everything read since ``begin()`` is consistent.
     @inline(__always)
     func isUnchanged(since number: UInt64) -> Bool {
         atomicMemoryFence(ordering: .acquiring)
@@ -40,23 +39,23 @@ struct Gate: @unchecked Sendable {  // unchecked: an address; what lies there is
     }
 }
 
-/// Tells readers without a lock which hits change the order of values. They take the lock for those hits only.
-struct ReaderEra: @unchecked Sendable {  // unchecked: an address; what lies there is atomic
+/// Publishes which hits affect the eviction order, so that lock-free readers take the shard's lock only for those hits.
+struct ReaderEra: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
     let word: UnsafeMutablePointer<Atomic<UInt32>>
 
-    /// Values above those of eras.
+    /// These special values are outside the range of eras.
     private static let eachHit: UInt32 = 256
     private static let unsaturated: UInt32 = 257
 
-    /// The first hit of an entry in this era.
+    /// Asks readers to report only an entry's first hit in this era.
     func set(_ era: UInt8) { word.pointee.store(UInt32(era), ordering: .relaxed) }
 
     func setEachHit() { word.pointee.store(Self.eachHit, ordering: .relaxed) }
 
-    /// Hits of entries that do not carry the highest frequency yet.
+    /// Asks readers to report hits on entries whose frequency counter is not yet saturated.
     func setUnsaturated() { word.pointee.store(Self.unsaturated, ordering: .relaxed) }
 
-    /// - Parameter tail: the entry's last word: cache, state and era.
+    /// Returns whether a hit must be reported. `tail` is the entry's packed cache index, state and era.
     @inline(__always)
     func wantsHit(_ tail: UInt32) -> Bool {
         let word = word.pointee.load(ordering: .relaxed)

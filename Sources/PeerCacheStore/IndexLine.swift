@@ -1,4 +1,4 @@
-/// Twelve places of the index in a cache line. Read without a lock, so it is words that are read and written atomically.
+/// One cache line of the index, with twelve positions for entries. All its words are accessed atomically, because readers take no lock.
 struct IndexLine {
     static let bytes = 64
     static let places = 12
@@ -6,7 +6,7 @@ struct IndexLine {
     private static let ones: UInt64 = 0x0101_0101_0101_0101
 
     //  0 tags: 12 bytes, the low 8 bits of each entry's hash
-    // 12 occupied UInt16, overflow UInt16: entries that went on to a later line
+    // 12 occupied UInt16 (a bit mask), overflow UInt16 (the number of entries that spilled into a later line)
     // 16 handles: 12 × UInt32
     let address: UnsafeMutableRawPointer
 
@@ -29,18 +29,18 @@ struct IndexLine {
 
     func setHandle(_ place: Int, _ handle: UInt32) { Words.store32(address + 16 + place &* 4, handle) }
 
-    /// Bytes of a word that are zero, exactly, as their top bits.
+    /// Sets the top bit of exactly those bytes that are zero in `word`.
     @inline(__always)
     private static func zeros(_ word: UInt64) -> UInt64 {
         let low = ~(ones &<< 7)
         return ~(((word & low) &+ low) | word | low)
     }
 
-    /// The top bits of bytes as neighbouring bits.
+    /// Packs the top bits of the eight bytes into one byte.
     @inline(__always)
     private static func gather(_ tops: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: ((tops &>> 7) &* 0x0102_0408_1020_4080) &>> 56) }
 
-    /// A bit for each occupied place whose tag is this one; places in `occupied` of a word read before.
+    /// Returns a bit mask of the occupied positions that have this tag, and the line's overflow count.
     @inline(__always)
     func matches(_ tag: UInt8) -> (places: UInt32, overflow: UInt32) {
         let pattern = UInt64(tag) &* Self.ones
@@ -52,7 +52,7 @@ struct IndexLine {
         return ((low | high &<< 8) & occupied, UInt32(truncatingIfNeeded: second &>> 48))
     }
 
-    /// Fills a place; the line has one.
+    /// Stores a handle in a free position. Returns `false` if the line is full.
     @inline(__always)
     func insert(_ tag: UInt8, _ handle: UInt32) -> Bool {
         let free = ~occupied & Self.all
@@ -67,9 +67,10 @@ struct IndexLine {
     }
 }
 
-/// A word of the index: 0, a block of lines, or a directory of such words.
+/// A tagged pointer in the index. It is either zero, or refers to a block of lines or to a directory of more such words.
 ///
-/// Bit 31: a directory; bits 3...30: offset / 128; bits 0...2: size. Blocks have 2, 4 … 16 lines, directories 2^5 … 2^10 words.
+/// Bit 31 marks a directory, bits 3...30 are the arena offset divided by 128, and bits 0...2 encode the size. A block has 2, 4 … 16 lines,
+/// and a directory has 2^5 to 2^10 words.
 struct IndexWord: Equatable {
     var bits: UInt32
 
@@ -81,7 +82,7 @@ struct IndexWord: Equatable {
     @inline(__always)
     init(bits: UInt32) { self.bits = bits }
 
-    /// - Parameter item: offset / 8 in the arena.
+    /// - Parameter item: The arena offset divided by 8.
     init(item: UInt32, lines: Int) { bits = (item >> 4) << 3 | UInt32(lines / 2 - 1) }
     init(item: UInt32, depth: Int) { bits = 1 << 31 | (item >> 4) << 3 | UInt32(depth - Self.depthMin) }
 
@@ -89,7 +90,7 @@ struct IndexWord: Equatable {
     var isEmpty: Bool { bits == 0 }
     @inline(__always)
     var isDirectory: Bool { bits &>> 31 != 0 }
-    /// Offset / 8 in the arena.
+    /// The arena offset divided by 8.
     var item: UInt32 { (bits & 0x7FFF_FFF8) &<< 1 }
     @inline(__always)
     var offset: Int { Int(bits & 0x7FFF_FFF8) &<< 4 }
@@ -99,6 +100,6 @@ struct IndexWord: Equatable {
     var depth: Int { Int(bits & 7) &+ Self.depthMin }
 
     static func linesClass(_ lines: Int) -> UInt8 { SizeClass.indexFirst + UInt8(lines / 2 - 1) }
-    /// 2^5 words are 128 bytes, 2^10 are 4,096.
+    /// Returns a directory's size class. Sizes range from 128 bytes for 2^5 words to 4,096 bytes for 2^10 words.
     static func directoryClass(_ depth: Int) -> UInt8 { SizeClass.indexFirst + [0, 1, 3, 7, 8, 9][depth - depthMin] }
 }

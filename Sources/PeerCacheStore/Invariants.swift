@@ -2,9 +2,9 @@ internal import PeerCacheCore
 internal import Synchronization
 
 extension ByteStore {
-    /// Recounts everything from scratch: pages, lists, wheel, index, slots, floors, counts. For tests; exact only while nobody writes.
-    /// - Returns: what does not agree, or nil.
-    /// - Complexity: O(entries + slots), each shard under its lock.
+    /// Recounts all data structures and compares the results with the counters. This is for tests, and must not run during writes.
+    /// - Returns: A description of the first inconsistency, or `nil` if there is none.
+    /// - Complexity: O(entries + slots), under each shard's lock in turn.
     package func checkInvariants() -> String? {
         let pages = shared.arena.pointee.pageCounts
         var usedPages = 0
@@ -40,7 +40,7 @@ extension Shard {
         var tombstoneBytes = 0
         var orderBytes = 0
         var usage: [UInt16: CacheUsage] = [:]
-        /// Items reached, by class.
+        /// The number of reachable items in each size class.
         var items = [Int](repeating: 0, count: SizeClass.count)
         var entries = 0
         var tombstones = 0
@@ -136,7 +136,7 @@ extension Shard {
 }
 
 extension Slab {
-    /// - Parameter items: reached from entries and index, by class.
+    /// Checks the slab's counters and page lists. `items` is the number of items per size class that the entries and the index refer to.
     func check(items: [Int]) -> String? {
         var (pages, bytes) = (0, 0)
         for number in 0..<SizeClass.count {

@@ -1,15 +1,15 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// One of the ``LegacyTagClocks`` in the form in which the answers to claims and seals carry it.
+/// One clock of the ``LegacyTagClocks``, in the form in which responses to takeover and seal requests carry it.
 package struct TagRemoval: Hashable, Sendable {
-    /// 0..<``LegacyTagClocks/count``.
+    /// The clock's position in the filter, which is less than ``LegacyTagClocks/count``.
     package var place: UInt16
     package var clock: UInt64
 
-    /// Place and clock, lowest byte first.
+    /// The encoded size of the position and the clock, which are both little-endian.
     package static let wireBytes = 10
-    /// The number of distinct places, and so the most removals that a message can carry.
+    /// The number of distinct positions, and so the maximum number of removals in a message.
     package static let countMax = LegacyTagClocks.count
 
     package init(place: UInt16, clock: UInt64) { (self.place, self.clock) = (place, clock) }
@@ -19,15 +19,14 @@ package struct TagRemoval: Hashable, Sendable {
 /// removed if all four are at or above its stamp for one of its tags.
 ///
 /// The filter has false positives, so it is only filled with what such peers report. It never applies to values written after they are gone.
-struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // unchecked: the table and its words are atomic
-    /// A power of two.
+struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer and all clocks are atomic.
+    /// The number of clocks, which must be a power of two.
     static let count = 16_384
     private static let placesOfTag = 4
 
-    /// The bytes that the table takes from the store's budget.
     static let charge = AllocatorClass.charge(count * MemoryLayout<Atomic<UInt64>>.stride)
 
-    /// Allocated with the first removal.
+    /// The table is allocated on the first removal.
     private let table = Atomic<UnsafeMutableRawPointer?>(nil)
 
     deinit { table.load(ordering: .relaxed)?.deallocate() }
@@ -46,7 +45,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // unchecked: the tabl
         for place in 0..<Self.count { (cells + place).initialize(to: Atomic(0)) }
         let (isOurs, other) = table.compareExchange(expected: nil, desired: new, ordering: .acquiringAndReleasing)
         if isOurs { return cells }
-        new.deallocate()  // another thread was first
+        new.deallocate()  // Another thread installed its table first.
         return other?.assumingMemoryBound(to: Atomic<UInt64>.self) ?? cells
     }
 
@@ -69,7 +68,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // unchecked: the tabl
         makeClocks()[Int(removal.place)].max(removal.clock, ordering: .acquiringAndReleasing)
     }
 
-    /// - Parameter clock: of the value's stamp.
+    /// Returns whether the tag was removed at or after `clock`, which is the clock of a value's stamp.
     func isRemoved(_ tag: UInt32, clock: UInt64) -> Bool {
         guard let clocks else { return false }
         var isRemoved = true
@@ -85,7 +84,7 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // unchecked: the tabl
         }
     }
 
-    /// As if nothing had been removed: for a peer whose clock goes back.
+    /// Forgets all removals, because the peer's clock has moved backwards.
     func forget() {
         guard let clocks else { return }
         for place in 0..<Self.count { clocks[place].store(0, ordering: .releasing) }
@@ -96,10 +95,10 @@ extension ByteStore {
     /// Applies a legacy removal to all caches. It is for removals whose cache is unknown.
     package func removeTag(_ hash: UInt32, through clock: UInt64) { changeLegacyClocks { $0.raise(hash, to: clock) } }
 
-    /// The legacy removals that this store knows, for the answers to claims and seals.
+    /// The legacy removals that this store knows, for responses to takeover and seal requests.
     package var tagRemovals: [TagRemoval] { tagLog.legacy.removals }
 
-    /// Applies the legacy removals from the answer to a claim or a seal.
+    /// Applies the legacy removals from a response to a takeover or seal request.
     package func take(_ removals: [TagRemoval]) {
         let valid = removals.filter { Int($0.place) < LegacyTagClocks.count }
         if !valid.isEmpty { changeLegacyClocks { clocks in for removal in valid { clocks.raise(removal) } } }

@@ -1,11 +1,11 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// What half and double the memory would change, in reads since the store was made.
+/// An estimate of how many reads since the store's creation would have had a different outcome with half or double the memory.
 package struct MemoryOutlook: Hashable, Sendable {
-    /// Hits that half the memory would not have had.
+    /// The number of hits that would have been misses with half the memory.
     package var lostByHalf = 0.0
-    /// Misses that double the memory would have answered.
+    /// The number of misses that would have been hits with double the memory.
     package var gainedByDouble = 0.0
 
     package init(lostByHalf: Double = 0, gainedByDouble: Double = 0) {
@@ -13,25 +13,23 @@ package struct MemoryOutlook: Hashable, Sendable {
     }
 }
 
-/// Finds out what other sizes of the memory would do, from a sample of the keys of fixed size: SHARDS (Waldspurger et al., "Efficient MRC Construction with
-/// SHARDS", FAST 2015), and small models of the store that evict as it does (the same, "Cache Modeling and Optimization using Miniature Simulations",
-/// USENIX ATC 2017).
+/// Estimates the store's hit ratio at other memory sizes, for metrics. It uses a fixed-size sample of the keys (Waldspurger et al.,
+/// "Efficient MRC Construction with SHARDS", FAST 2015) and small models that use the store's eviction policy (Waldspurger et al., "Cache
+/// Modeling and Optimization using Miniature Simulations", USENIX ATC 2017).
 ///
-/// The sample is the keys whose hash is below a threshold, and the threshold sinks when there are too many. Three models of half, the present and double the
-/// memory hold them, each as much smaller as the sample is.
-///
-/// Where we differ: only the difference between the models is used, not their hit ratios. Keys that are read all the time hit at any size, so it does not
-/// matter whether one of them is in the sample.
+/// A key is sampled if its hash is below a threshold, which is lowered when the sample is full. Three models simulate half, the current and
+/// double the memory, each scaled down by the sampling rate. Unlike in the papers, only the differences between the models are used. Very
+/// hot keys hit at any size, so it does not matter whether they are sampled.
 struct MemorySample: ~Copyable {
-    /// One key in so many at first. With more of them reads take longer, with fewer the figures of stores of some thousand entries are inexact.
+    /// Initially one key in 16 is sampled. A higher rate slows reads down, and a lower one is inexact for a few thousand entries.
     private static let firstShare: UInt32 = 16
-    /// Most keys: so many stay within a hundredth, as the paper has it, and in the processor's cache.
+    /// According to the paper, this many keys keep the error within 1 %. They also fit into the CPU cache.
     private static let keysMax = 8191
-    /// For the sketches of the models: a least size, and then for each key.
+    /// The memory of the models' sketches, as a base size plus an amount per key.
     private static let sketchBytes = 2048, sketchBytesPerKey = 24
     private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
 
-    /// Half a hundredth of the store at most.
+    /// Returns the sample size that takes at most 0.5 % of the store's limit.
     private static func keys(limit: Int) -> Int { min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1)) }
 
     private let threshold: Atomic<UInt32>
@@ -44,24 +42,20 @@ struct MemorySample: ~Copyable {
                 countMax: Self.keys(limit: limit), policy: policy, room: MemoryRoom(half: limit / 2, same: limit, double: 2 * limit)))
     }
 
-    /// Bytes counted.
     static func charge(limit: Int) -> Int { AllocatorClass.charge((keys(limit: limit) + 1) * keyBytes + sketchBytes) }
 
-    /// Whether the key is in the sample: its lowest bits decide, the store's index and shards go by the highest.
+    /// Returns whether a key is sampled. This uses the lower half of the hash, because the index and the shards use the upper half.
     @inline(__always)
     func has(_ hash: UInt64) -> Bool { UInt32(truncatingIfNeeded: hash) < threshold.load(ordering: .relaxed) }
 
-    /// A key of the sample is looked for. If another thread is at the models, the read does not count: it must wait for nobody.
+    /// Records a read of a sampled key. The read is skipped if another thread is using the models, because reads must not block.
     @inline(never)
     func read(_ hash: UInt64, now: Tick) {
         let share = threshold.load(ordering: .relaxed)
         _ = models.withLockIfAvailable { $0.read(UInt32(truncatingIfNeeded: hash), share, now: now) }
     }
 
-    /// A key of the sample has a value.
-    /// - Parameters:
-    ///   - cost: what the store charges for it.
-    ///   - explicit: not filled after a miss.
+    /// Records a write of a sampled key. `cost` is the entry's charge in bytes, and `explicit` is `false` for a value loaded on a miss.
     @inline(never)
     func wrote(_ hash: UInt64, cost: Int, expiry: Tick?, explicit: Bool) {
         _ = models.withLockIfAvailable { models in
@@ -75,15 +69,15 @@ struct MemorySample: ~Copyable {
         }
     }
 
-    /// A key of the sample was removed.
+    /// Records the removal of a sampled key.
     @inline(never)
     func removed(_ hash: UInt64) { _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) } }
 
-    /// - Parameter room: from now on.
+    /// Returns the current estimate, and sets the capacities that the models use from now on.
     func outlook(_ room: MemoryRoom) -> MemoryOutlook {
         models.withLock { models in
             models.room = room
-            // The threshold only sinks: after a time with many keys the sample begins anew.
+            // Writes only ever lower the threshold, so restart the sample if the number of keys has fallen since.
             if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.firstShare {
                 models.keep(below: 0)
                 threshold.store(.max / Self.firstShare, ordering: .relaxed)
@@ -93,35 +87,35 @@ struct MemorySample: ~Copyable {
     }
 }
 
-/// What all entries together may be charged with, in bytes, at each size of the memory.
+/// The bytes available for entries with half, the current and double the memory limit.
 struct MemoryRoom: Sendable {
     var half: Int, same: Int, double: Int
 
     subscript(_ model: Int) -> Int { model == 0 ? half : model == 1 ? same : double }
 }
 
-/// The keys of the sample that any of the three models holds: 0 has half the memory, 1 the present, 2 double.
+/// The three simulated caches of a `MemorySample` and their keys. Model 0 has half the memory, 1 the current amount, and 2 double.
 ///
 /// This type must not be private. Without whole-module optimisation, Swift 6.3.1 then emits a second destructor for it that never returns.
-struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reached through the lock only
+struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only accessed under the lock of `MemorySample`.
     private let policies: UnsafeMutablePointer<EvictionPolicy>
     private let keys: UnsafeMutablePointer<SampledKey>
     private let links: UnsafeMutablePointer<SampledLink>
-    /// By hash the first key of a chain.
+    /// The heads of the hash table's collision chains.
     private let chains: UnsafeMutablePointer<UInt16>
     private let chainMask: Int
     private let countMax: Int
-    /// Keys 1...used were taken once.
+    /// Positions `1...used` of `keys` have been allocated at least once.
     private var used = 0
     private var free = 0
     private var count = 0
     var room: MemoryRoom
     private(set) var outlook = MemoryOutlook()
 
-    /// With its links and its part of the chains.
+    /// The bytes per key, including its list links and its share of the hash table.
     static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
 
-    /// - Parameter countMax: at most 65,534.
+    /// - Parameter countMax: The maximum number of keys, which must not exceed 65,534.
     init(countMax: Int, policy: PolicyKind, room: MemoryRoom) {
         self.countMax = countMax
         self.room = room
@@ -146,7 +140,6 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
     }
 
     var isFull: Bool { free == 0 && used == countMax }
-    /// Fewer than an eighth of the keys are taken.
     var isSparse: Bool { 8 * count < countMax }
 
     @inline(__always)
@@ -157,7 +150,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
 
     // MARK: Events
 
-    /// - Parameter share: of the keys, as the threshold.
+    /// - Parameter share: The sampling threshold, which is the sampled fraction of all keys times `UInt32.max`.
     mutating func read(_ hash: UInt32, _ share: UInt32, now: Tick) {
         let handle = find(hash)
         guard handle != 0 else { return }
@@ -165,10 +158,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
         if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
         let weight = Double(UInt32.max) / Double(max(1, share))
         let (half, same, double) = (isHeld(handle, by: 0), isHeld(handle, by: 1), isHeld(handle, by: 2))
-        // A smaller memory may also hold what a larger one does not.
+        // The counts can also decrease, because a smaller cache may contain a key that a larger one has evicted.
         if same != half { outlook.lostByHalf += same ? weight : -weight }
         if double != same { outlook.gainedByDouble += double ? weight : -weight }
-        // What misses is loaded.
+        // A model that misses the key loads it.
         if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, share, explicit: false) }
         if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, share, explicit: false) }
         if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, share, explicit: false) }
@@ -198,7 +191,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
         if handle != 0 { drop(handle) }
     }
 
-    /// The threshold has sunk.
+    /// Drops the keys that are no longer sampled after the threshold has been lowered.
     mutating func keep(below share: UInt32) {
         guard used > 0 else { return }
         for handle in 1...UInt32(used) where keys[Int(handle)].hash >= share && (0..<3).contains(where: { isHeld(handle, by: $0) }) {
@@ -206,7 +199,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
         }
     }
 
-    /// One key may be larger than the whole model: its like would be in a sample of every size.
+    /// Inserts a key, even if it is larger than the whole model. Only the model is scaled down, so the key still fits into the real store.
     private mutating func insert(_ handle: UInt32, into model: Int, _ share: UInt32, explicit: Bool) {
         let entries = entries(model), cost = entries.cost(handle)
         let costMax = Int(Double(room[model]) * Double(share) / Double(UInt32.max))
@@ -250,7 +243,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
         return UInt32(place)
     }
 
-    /// No model holds the key any more.
+    /// Frees a key that is no longer in any model.
     private mutating func forget(_ handle: UInt32) {
         let place = Int(handle), chain = Int(keys[place].hash) & chainMask, next = keys[place].next
         if chains[chain] == UInt16(place) {
@@ -266,21 +259,22 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // unchecked: its memory i
     }
 }
 
+/// The data of a sampled key that all three models share.
 struct SampledKey {
     var hash: UInt32
     var cost: UInt32 = 0, expiry: UInt32 = 0
-    /// In the chain, or among the free ones.
+    /// The next key in the collision chain or the free list.
     var next: UInt16
     var expires = false
 }
 
-/// A key's place in the lists of one model.
+/// A key's links and state in the eviction lists of one model.
 struct SampledLink {
     var newer: UInt16 = 0, older: UInt16 = 0
     var state: UInt8 = 0
 }
 
-/// What one model holds. Position 0 is no entry.
+/// Gives an eviction policy access to the keys of one model. Handle 0 means no entry.
 struct SampledEntries: PolicyEntries {
     let keys: UnsafeMutablePointer<SampledKey>
     let links: UnsafeMutablePointer<SampledLink>

@@ -8,40 +8,39 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// Address space and memory from the system: the only file of the store with system calls.
+/// Obtains address space and memory from the operating system. The store makes no other system calls.
 ///
-/// Memory that was committed once stays readable until the reservation is released, also after ``decommit(_:_:)``: a reader with an
-/// outdated handle reads old bytes or zeros, and does not fault.
+/// Committed memory stays readable until its reservation is released, even after ``decommit(_:_:)``. So a reader with a stale handle sees
+/// old bytes or zeros instead of faulting.
 package final class PageSource: Sendable {
-    /// A range of addresses.
     struct Reservation {
         var base: UnsafeMutableRawPointer
-        /// What the system gave, before alignment.
+        /// The address that `mmap` returned, before alignment.
         fileprivate var raw: UnsafeMutableRawPointer
         fileprivate var rawBytes: Int
     }
 
     static let alignment = 2 << 20
 
-    /// Bytes of a page of the system: 4 KiB mostly, 16 or 64 KiB on some arm64 machines. It takes memory back in whole ones only.
+    /// The system's page size, usually 4 KiB, but 16 or 64 KiB on some arm64 machines. Only whole pages can be decommitted.
     let pageBytes: Int
     private let requests = Atomic<Int>(0)
     private let failing: Int?
 
     /// - Parameters:
-    ///   - failing: number of the request that fails, counted from 0; for tests. Nil: none but those the system refuses.
-    ///   - pageBytes: a multiple of the system's own; for tests of machines with larger pages. Nil: the system's.
+    ///   - failing: For tests, the zero-based number of a request that should fail.
+    ///   - pageBytes: For tests, a page size to simulate. It must be a multiple of the system's page size.
     package init(failing: Int? = nil, pageBytes: Int? = nil) {
         self.failing = failing
         self.pageBytes = pageBytes ?? max(4096, Int(sysconf(Int32(_SC_PAGESIZE))))
     }
 
-    /// Requests so far: what a test may let fail.
+    /// The number of requests so far. Tests use it to choose a request that should fail.
     package var requestCount: Int { requests.load(ordering: .relaxed) }
 
     private func fails() -> Bool { requests.wrappingAdd(1, ordering: .relaxed).oldValue == failing }
 
-    /// Addresses without memory, aligned to 2 MiB.
+    /// Reserves address space, aligned to 2 MiB, without committing memory.
     func reserve(_ bytes: Int) -> Reservation? {
         let rawBytes = bytes + Self.alignment
         guard !fails(), let raw = mmap(nil, rawBytes, PROT_NONE, MAP_PRIVATE | Self.anonymous, -1, 0), raw != MAP_FAILED else { return nil }
@@ -51,7 +50,7 @@ package final class PageSource: Sendable {
 
     func release(_ reservation: Reservation) { munmap(reservation.raw, reservation.rawBytes) }
 
-    /// Makes a range writable; it reads as zeros. False: the system has none.
+    /// Makes a range writable and zero-filled. Returns `false` if the system is out of memory.
     func commit(_ start: UnsafeMutableRawPointer, _ bytes: Int, huge: Bool = false) -> Bool {
         guard !fails(), isPageStart(start), mprotect(start, bytes, PROT_READ | PROT_WRITE) == 0 else { return false }
         #if os(Linux)
@@ -60,18 +59,17 @@ package final class PageSource: Sendable {
         return true
     }
 
-    /// Whether a range that was decommitted may be used again. The system fills it when it is touched.
+    /// Returns whether a decommitted range may be reused. No system call is needed, because the pages are faulted in on first access.
     func recommit() -> Bool { !fails() }
 
-    /// Keeps the system from filling the holes that ``decommit(_:_:)`` will leave in these 2 MiB.
+    /// Disables huge pages for a 2 MiB extent, so that the system does not refill the holes that ``decommit(_:_:)`` leaves in it.
     func forbidHugePages(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         #if os(Linux)
         madvise(start, bytes, MADV_NOHUGEPAGE)
         #endif
     }
 
-    /// Gives the memory of a range back; its addresses stay readable. The range begins with a page of the system. It may end within one, which
-    /// then goes as a whole.
+    /// Returns a range's memory to the system, but keeps it readable. The range must start at a system page, and its end is rounded up.
     func decommit(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         guard isPageStart(start) else { return }
         let bytes = (bytes + pageBytes - 1) & ~(pageBytes - 1)
@@ -82,7 +80,7 @@ package final class PageSource: Sendable {
         #endif
     }
 
-    /// The system refuses what begins elsewhere.
+    /// Returns whether an address is page-aligned, which the system calls require.
     private func isPageStart(_ address: UnsafeMutableRawPointer) -> Bool { UInt(bitPattern: address) & UInt(pageBytes - 1) == 0 }
 
     #if canImport(Darwin)

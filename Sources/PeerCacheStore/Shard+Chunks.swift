@@ -1,10 +1,9 @@
 internal import PeerCacheCore
 
-/// Keys and values in chunks of the arena.
+/// Reads and writes the keys and values of entries, which are stored in chunks of the arena.
 extension Shard {
     // MARK: Reading, under the lock
 
-    /// Length and bytes of the key in a first chunk.
     @inline(__always)
     func key(_ entry: EntryRef) -> UnsafeRawBufferPointer {
         let chunk = slab.address(entry.chunk)
@@ -17,7 +16,7 @@ extension Shard {
         ChunkLayout(keyBytes: Int(slab.address(entry.chunk).load(as: UInt16.self)), contentBytes: Int(entry.contentBytes))
     }
 
-    /// Tags and value, unless they are a chain.
+    /// Returns the tags and the value, or `nil` if they are split over a chain of chunks.
     @inline(__always)
     func contiguousContent(_ entry: EntryRef) -> UnsafeRawBufferPointer? {
         if entry.state.isChain { return nil }
@@ -26,7 +25,7 @@ extension Shard {
             start: chunk + ChunkLayout.header + Int(chunk.load(as: UInt16.self)), count: Int(entry.contentBytes))
     }
 
-    /// Copies a part of tags and value. `range` lies in 0..<length. O(pieces before it, and its length).
+    /// Copies a range of the tags and value, which must be within bounds. This takes O(preceding pieces + length of the range).
     func copyContent(_ entry: EntryRef, _ range: Range<Int>, to target: UnsafeMutableRawPointer) {
         if let content = contiguousContent(entry), let start = content.baseAddress {
             return target.copyInPieces(from: start + range.lowerBound, byteCount: range.count)
@@ -51,7 +50,7 @@ extension Shard {
 
     // MARK: Memory for a write
 
-    /// Gets chunks for key and value, going on with what is pending. False: no page for the next one.
+    /// Allocates the chunks that a pending write still needs. Returns `false` if no page is available for the next one.
     mutating func allocate(_ pending: inout PendingWrite, _ layout: ChunkLayout) -> Bool {
         if layout.isChain {
             while pending.pieceCount < layout.pieces {
@@ -70,7 +69,7 @@ extension Shard {
         if pending.entry != 0 { return true }
         let item = slab.allocate(SizeClass.entry)
         guard item != 0 else { return false }
-        Words.store(slab.address(item), 0)  // free, whatever lay here
+        Words.store(slab.address(item), 0)  // A chunk of zero marks the entry as free, whatever the memory contained before.
         pending.entry = item >> 1
         return true
     }
@@ -84,7 +83,7 @@ extension Shard {
 
     // MARK: Contents
 
-    /// Writes key and value into the pending chunks. No reader is led to them yet, but one with an outdated handle may look.
+    /// Writes the key and value into the pending chunks. They are not published yet, but a reader with a stale handle may read them.
     @inline(__always)
     func fill(_ pending: PendingWrite, _ request: WriteRequest) {
         let layout = request.layout
@@ -118,7 +117,7 @@ extension Shard {
         }
     }
 
-    /// Frees the chunks of an entry. No reader is led to them any more.
+    /// Frees the chunks of an entry. They must no longer be reachable from the index.
     @inline(__always)
     mutating func freeChunks(_ chunk: UInt32, isChain: Bool) {
         if isChain { freePieces(Words.load32(slab.address(chunk) + 4)) }

@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 
 extension Shard {
-    /// All entries of a bucket, in order of hash, and its floor. Dead and cleared ones are dropped before, so that the floor covers them.
-    /// - Parameter body: gets the tags and the value behind them (``EntryInfo/split(_:)``); nil in place of a value that is longer than `valueBytesMax` allows at that moment.
-    /// - Complexity: O(entries of the bucket and its neighbours in the index).
+    /// Visits a bucket's entries in hash order and returns its watermark, which covers the expired and cleared entries that this drops.
+    /// - Parameter body: Receives the tags followed by the value (``EntryInfo/split(_:)``), or `nil` if they exceed `valueBytesMax()`.
+    /// - Complexity: O(entries in the bucket and its neighbours in the index).
     mutating func bucket(
         _ bucket: BucketIndex, now: Tick, valueBytesMax: () -> Int,
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
@@ -35,8 +35,7 @@ extension Shard {
         }
     }
 
-    /// Drops dead and cleared entries among these, and moves the others to the front.
-    /// - Returns: how many are left.
+    /// Drops the expired and cleared entries among `handles`, moves the remaining handles to the front, and returns their number.
     private mutating func dropUnreadable(_ handles: UnsafeMutableBufferPointer<UInt32>, now: Tick) -> Int {
         var kept = 0
         for handle in handles {

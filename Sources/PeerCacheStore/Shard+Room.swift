@@ -2,16 +2,16 @@ extension Shard {
     // MARK: Room for a write
 
     enum Room {
-        /// Everything is there.
+        /// All memory for the write has been allocated.
         case ready
-        /// Something was made free: try again.
+        /// Some memory was freed, so the allocation should be retried.
         case progress
-        /// It does not fit.
+        /// The entry does not fit.
         case none
         case step(WriteStep)
     }
 
-    /// Gets chunks, an entry and a place in the index, evicting as needed. `found` follows its entry, which is not evicted.
+    /// Allocates chunks, an entry and an index position, evicting as needed. The entry `found` is not evicted, but its handle may change.
     @inline(__always)
     mutating func makeRoom(
         _ request: WriteRequest, _ found: inout UInt32, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool
@@ -36,7 +36,7 @@ extension Shard {
         }
     }
 
-    /// Evicts one entry or empties pages. `found` may move.
+    /// Evicts one entry or compacts pages. Compaction may change the handle in `found`.
     private mutating func makePage(
         _ request: WriteRequest, _ found: inout UInt32, _ evicted: inout Int, mayWait: Bool, mayChooseDonor: Bool
     ) -> Room {
@@ -45,10 +45,10 @@ extension Shard {
         {
             return .step(.blocked(donor: donor))
         }
-        // Without a victim fragments are all there is: the last means of a shard that is almost empty.
+        // If there is nothing left to evict, compaction is the last resort of an almost empty shard.
         if isWorthEmptying || !hasVictim(sparing: found) {
             let gained = emptyPages()
-            if found != 0 { found = find(request.id, request.key) }  // entries move
+            if found != 0 { found = find(request.id, request.key) }  // Compaction relocates entries.
             if gained { return .progress }
         }
         if evicted >= Self.evictionsMax { return mayWait ? .step(.again) : .none }
@@ -60,9 +60,9 @@ extension Shard {
         return .progress
     }
 
-    /// The next to go: the oldest tombstone while all together take more than their share, else the value that the policy names, else the
-    /// oldest tombstone. Nil when there is none but `spared`. It must go: the policy has taken its decision.
-    /// - Parameter incoming: bytes of the value that needs the room, 0 when memory is given away.
+    /// Returns the next entry to evict, or `nil` if there is none but `spared`. Values are evicted before tombstones, unless the tombstones
+    /// exceed their share of the limit. The caller must evict the entry, because the policy has already updated its state.
+    /// - Parameter incoming: The size of the value that needs the room, or 0 if the memory is needed elsewhere.
     mutating func victim(incoming: Int, sparing spared: UInt32) -> UInt32? {
         let tombstone = tombstones.last(sparing: spared, entries)
         if tombstone != 0, shared.budget.pointee.hasTooManyTombstones { return tombstone }
@@ -73,7 +73,7 @@ extension Shard {
 
     private func hasVictim(sparing spared: UInt32) -> Bool { counts.entries > (spared == 0 ? 0 : 1) }
 
-    /// Evicts and empties pages until `pages` went back to the pool, but drops no more than `dropsMax`.
+    /// Evicts and compacts until `pages` pages have been returned to the pool, or `dropsMax` entries have been dropped.
     mutating func givePages(_ pages: Int, dropsMax: Int) -> Slice {
         var slice = Slice()
         let before = slab.pageCount
@@ -93,7 +93,7 @@ extension Shard {
         return slice
     }
 
-    /// Tells the other shards how old the oldest value is. Hits do not: what they read may be older than the truth.
+    /// Publishes the age of the oldest value to the other shards. Hits do not update it, so the published age may be too high.
     @inline(__always)
     mutating func publishAge() { shared.ages.pointee.publish(number, nextVictim()) }
 
@@ -103,19 +103,17 @@ extension Shard {
         return ShardAges.Victim(lastUse: lastUse, isReloadable: order.evictsReloadableFirst)
     }
 
-    // MARK: Emptying pages
+    // MARK: Compaction
 
-    /// Whether enough free items are spread over pages that moving the others together pays for the walk over all entries.
+    /// Whether the pages are fragmented enough to justify a compaction, which has to visit every entry.
     private var isWorthEmptying: Bool {
         guard slab.freeBytes > slab.pageCount &* Arena.pageBytes / 16 else { return false }
         return slab.closablePages >= max(1, slab.pageCount / 32)
     }
 
-    /// Moves everything out of the emptiest pages and gives them back. O(entries).
+    /// Compacts the shard in O(entries) by moving all items out of its emptiest pages. Returns whether a page was freed.
     ///
-    /// Chunks have no way back to their entry, so all entries are walked in the order of their pages, and those whose chunk lies in a
-    /// closed page get another.
-    /// - Returns: whether a page was given back.
+    /// A chunk has no back pointer to its entry. So this visits all entries in page order, and relocates the chunks in closed pages.
     mutating func emptyPages() -> Bool {
         let before = slab.pageCount
         guard let kinds = slab.closeEmptiest() else { return false }
@@ -140,7 +138,7 @@ extension Shard {
         }
     }
 
-    /// Calls `body` with the item of each entry in a list of pages. It must not change that list.
+    /// Calls `body` with the slab item of each entry in a list of pages. `body` must not change that list.
     private mutating func forEachEntry(inPagesFrom head: UInt32, _ body: (inout Shard, _ item: UInt32) -> Void) {
         var page = head
         while page != 0 {
@@ -155,7 +153,7 @@ extension Shard {
         }
     }
 
-    /// - Parameter link: where the first piece is named. Readers without the lock follow no pieces.
+    /// Relocates a chain's pieces. `link` points to the reference to the first piece. Lock-free readers never follow these references.
     private static func movePieces(_ link: UnsafeMutableRawPointer, _ slab: inout Slab) {
         var link = link
         while case let piece = Words.load32(link), piece != 0 {

@@ -1,19 +1,19 @@
 internal import PeerCacheCore
 
 extension Shard {
-    /// What a slice of upkeep did.
+    /// The work that one step of background maintenance has done.
     struct Slice: Sendable {
         var dropped = 0
         var looks = 0
-        /// Bytes of the dropped entries.
+        /// The total size of the dropped entries.
         var bytes = 0
-        /// Given back to the pool.
+        /// The number of pages returned to the pool.
         var pages = 0
-        /// Nothing of the kind is left in the shard.
+        /// Whether the shard has no more work of this kind.
         var isComplete = false
     }
 
-    /// Drops what is due at `now`.
+    /// Drops entries that have expired at `now`.
     mutating func expire(now: Tick, dropsMax: Int, looksMax: Int) -> Slice {
         var slice = Slice()
         var looks = looksMax
@@ -31,11 +31,11 @@ extension Shard {
         return slice
     }
 
-    /// Starts a round of ``dropCleared(looksMax:bytesMax:)``.
+    /// Starts a new pass of ``dropCleared(looksMax:bytesMax:)``.
     mutating func startClearing() { clearingHash = index.hashes.lowerBound }
 
-    /// Drops entries at or below their cache's floor, going on where the last call ended, block by block. What is inserted later is above
-    /// the floors that stood when the round began.
+    /// Drops entries at or below their cache's watermark, one index block at a time, resuming where the last call stopped. Entries that are
+    /// inserted during the pass need no check, because they are above the watermarks that applied when it began.
     mutating func dropCleared(looksMax: Int, bytesMax: Int) -> Slice {
         var slice = Slice()
         while clearingHash < index.hashes.upperBound, slice.looks < looksMax, slice.bytes < bytesMax {
@@ -55,7 +55,7 @@ extension Shard {
         return slice
     }
 
-    /// Drops the oldest tombstones while all shards' tombstones take more than their share.
+    /// Drops the oldest tombstones while the tombstones of all shards exceed their share of the limit.
     mutating func collectTombstones(dropsMax: Int) -> Slice {
         var slice = Slice()
         while slice.dropped < dropsMax, tombstones.back != 0, shared.budget.pointee.hasTooManyTombstones {

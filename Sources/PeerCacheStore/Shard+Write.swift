@@ -1,20 +1,20 @@
 internal import PeerCacheCore
 
 extension Shard {
-    /// Most entries dropped under one lock by a writer that needs room.
+    /// The maximum number of entries that a writer evicts without releasing the lock.
     static let evictionsMax = 256
-    /// Due entries that a writer drops first.
+    /// The maximum number of expired entries that a writer drops before it writes.
     private static let expiriesPerWrite = 16
 
-    /// The one routine behind `set`, `remove` and `apply`: find, guard, memory, then mint and store.
+    /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, mints a stamp and stores the entry.
     ///
-    /// Memory comes before the stamp: until it is there the lock may be released, and two writers of a key must not mint in one order and
-    /// store in the other.
+    /// The stamp is minted after the allocation, because allocating may release the lock. Otherwise two writers of a key could mint their
+    /// stamps in one order and store their values in the other.
     /// - Parameters:
-    ///   - stamp: nil: ask `mint`, once, with the guard.
-    ///   - pending: memory got in earlier rounds; empty again when the answer is `.done`.
-    ///   - mayWait: false: other shards have nothing more to give; what does not fit is forgotten.
-    ///   - mayChooseDonor: whether a shard with much older values is asked before own values are evicted.
+    ///   - stamp: The write's stamp, or `nil` to call `mint` once with the key's latest known stamp.
+    ///   - pending: The memory allocated by earlier attempts. It is empty again when the result is `.done`.
+    ///   - mayWait: `false` if other shards cannot free any more memory. A write that does not fit is then discarded.
+    ///   - mayChooseDonor: Whether to prefer evicting from a shard that has much older values.
     mutating func write(
         _ request: WriteRequest, stamp: Stamp?, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool,
         mint: (Stamp) -> Stamp?
@@ -49,7 +49,7 @@ extension Shard {
 
         guard let final = stamp ?? mint(guardStamp(request, found)) else { return .done(.refused, .zero) }
         if stamp == nil, let refusal = refusal(request, final, found, isMinted: true) { return .done(refusal, final) }
-        // Among versions it would be the lowest: it counts as kept and dropped at once, so that everything of before is below the floor.
+        // An unversioned tombstone would lose to every version. Discard it instead, so that the watermark rejects all earlier writes.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, final)
             return discard(request, final, found)
@@ -70,9 +70,9 @@ extension Shard {
         return .done(.stored, final)
     }
 
-    // MARK: The guard
+    // MARK: Stamp checks
 
-    /// What is held; if it was cleared with its cache it goes first.
+    /// Returns the handle of the key's entry, or 0. A cleared entry is dropped and treated as missing.
     @inline(__always)
     private mutating func findUncleared(_ request: WriteRequest) -> UInt32 {
         let handle = find(request.id, request.key)
@@ -85,7 +85,7 @@ extension Shard {
         found == 0 ? floor(request.id) : entries[found].stamp
     }
 
-    /// Nil when the stamp is above the guard, and the version not below the held one.
+    /// Returns the result of a write that must not be stored, or `nil` if its source version and stamp allow it to proceed.
     private mutating func refusal(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> WriteResult? {
         switch judge(request, stamp, found, isMinted: isMinted) {
         case .older: return .superseded
@@ -109,7 +109,7 @@ extension Shard {
         }
     }
 
-    /// A write that cannot be stored counts as stored and dropped at once: else the old value would be a stale hit.
+    /// Treats a write that cannot be stored as stored and immediately evicted. Otherwise reads would return the stale value.
     private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32) -> WriteStep {
         if found != 0 { drop(found, .discarded) }
         raiseFloor(hash: request.hash, to: stamp, of: request.id.cache.value)
@@ -119,7 +119,7 @@ extension Shard {
 
     // MARK: Storing
 
-    /// Publishes what was written into the pending memory. There is room for it in the index.
+    /// Writes the entry into the pending memory and publishes it. The index must have room for it.
     @inline(__always)
     private mutating func store(
         _ request: WriteRequest, _ stamp: Stamp, _ life: WriteRequest.Life, _ found: UInt32, _ pending: inout PendingWrite
@@ -128,7 +128,7 @@ extension Shard {
         let handle = found == 0 ? pending.entry : found
         let entry = entries[handle]
         var (old, wasChain) = (UInt32(0), false)
-        var replaced: (state: EntryRef.State, era: UInt8, cost: Int)? = nil  // a value that stays in its list
+        var replaced: (state: EntryRef.State, era: UInt8, cost: Int)? = nil  // This is set if the entry stays in its list.
         if found != 0 {
             account(entry, sign: -1)
             let state = entry.state

@@ -1,23 +1,21 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// The entries of a range of slots. All of it is under one lock, ``ShardCell/lock``; readers without the lock find their way through
-/// ``gate`` (`ByteStore+Read.swift`).
+/// Stores the entries of a range of slots. It is protected by ``ShardCell/lock``, and lock-free readers validate their reads with ``gate``
+/// (`ByteStore+Read.swift`).
 ///
-/// Nothing in here calls another shard. What shards share (the arena, the byte budget, the caches, the ages) are counters that need no
-/// lock, or a lock that is only ever taken last.
-struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reached through its lock only, or atomic
+/// A shard never calls another shard. The shared state (arena, budget, caches and ages) is either atomic or has a lock that is always taken
+/// last, so shards cannot deadlock.
+struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only under its lock, or atomically.
     let number: Int
     let shared: StoreShared
     let gate: Gate
     let entries: EntryMemory
     let index: ShardIndex
     var slab: Slab
-    /// Order of values.
     var order: ValueOrder
-    /// By writing; collected from the back.
+    /// The tombstones in write order. The oldest are dropped first.
     var tombstones = PolicyList(queue: 0)
-    /// Of everything that expires.
     var wheel: TimerWheel
     var slots: SlotTable
     var entering = EnteringFloors()
@@ -25,11 +23,11 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     /// The stamp of each versioned cache's latest removal without a version. It is used only for lookups.
     var lastInvalidation: [UInt16: Stamp] = [:]
     var counts = ShardCounts()
-    /// The last shard asked whether it has older values.
+    /// The last shard that was checked for older values to evict.
     var donorHand = 0
-    /// Hash from which ``dropCleared(looksMax:bytesMax:)`` goes on.
+    /// The hash at which ``dropCleared(looksMax:bytesMax:)`` resumes.
     var clearingHash: UInt64 = 0
-    /// Of the last write or upkeep.
+    /// The time of the last write or expiry pass.
     var now = Tick(0)
 
     init(
@@ -49,7 +47,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
 
     // MARK: Looking up
 
-    /// The handle of what is held for the key: tombstone, expired and cleared too; 0 when nothing is. O(1), at most 36 looks.
+    /// Returns the handle of a key's entry, even a tombstone or an expired or cleared one, or 0. It compares at most 36 entries.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> UInt32 {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
@@ -64,7 +62,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         shared.caches.pointee.isCleared(entry.cache, clock: entry.clock, origin: entry.origin) || entry.tagCount > 0 && hasRemovedTag(entry)
     }
 
-    /// The value that a reader may have: no tombstone or absence, not expired, not cleared. It becomes the last used.
+    /// Returns a key's entry and counts a use, unless the entry is a tombstone, records an absent value, has expired or was cleared.
     @inline(__always)
     mutating func use(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
@@ -81,7 +79,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         return handle == 0 || isCleared(entries[handle]) ? nil : entries[handle]
     }
 
-    /// The guard of a key with nothing held.
+    /// Returns the latest known stamp of a key that has no entry.
     func floor(_ id: KeyID) -> Stamp { max(entering.floor(id) ?? settledFloor(id), shared.caches.pointee.floor(id.cache.value)) }
 
     /// The eviction watermark that applies to a key unless its slot is being transferred.
@@ -90,25 +88,23 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         return min(ofBucket, watermarks[id.cache.value] ?? ofBucket)
     }
 
-    /// Records that an entry was dropped.
-    ///
-    /// - Parameter hash: The upper half of the key's hash.
+    /// Raises all watermarks that cover a dropped entry. `hash` is the upper half of the key's hash.
     mutating func raiseFloor(hash: UInt32, to stamp: Stamp, of cache: UInt16) {
         slots.raiseFloor(BucketIndex(hash: UInt64(hash) << 32), to: stamp)
         watermarks.raise(cache, to: stamp)
         entering.raise(hash: hash, of: cache, to: stamp)
     }
 
-    // MARK: The one way out
+    // MARK: Removing entries
 
-    /// `due`: expired, and out of the wheel already.
+    /// Why an entry is dropped. `due` means that it has expired and was already removed from the timer wheel.
     enum DropReason { case evicted, expired, due, collected, cleared, discarded, requested }
 
-    /// Removes an entry that no newer one replaces: the floor of its bucket rises to its stamp. Nothing else removes entries, but
-    /// ``forget(_:)``.
+    /// Removes an entry that is not being replaced, and raises the eviction watermark to its stamp. Use this for every removal except those
+    /// that must leave the watermark unchanged, such as ``forget(_:)``.
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
-        // As ``guardStamp(_:_:)`` says.
+        // This must match what ``guardStamp(_:_:)`` returned while the entry existed.
         let floor = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
         raiseFloor(hash: entry.hash, to: floor, of: entry.cache)
         if let fate = fate(of: entry, reason) { order.fates.insert(entry.hash, fate, now: now) }
@@ -124,8 +120,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         remove(handle, isInWheel: reason != .due && entry.state.expires)
     }
 
-    /// Unlinks an entry everywhere and gives its memory back.
-    /// - Parameter isInWheel: the wheel has given out those that it found due.
+    /// Unlinks an entry from all data structures and frees its memory.
+    /// - Parameter isInWheel: `false` if the entry has no expiry, or if the timer wheel has already returned it as due.
     mutating func remove(_ handle: UInt32, isInWheel: Bool) {
         let entry = entries[handle]
         let (hash, chunk, state) = (entry.hash, entry.chunk, entry.state)
@@ -139,7 +135,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         if isSparse { index.shrink(hash, &slab, gate) }
     }
 
-    /// Takes an entry into the counts of its cache and kind, or out of them.
+    /// Adds an entry to the usage counters if `sign` is 1, or subtracts it if `sign` is -1.
     @inline(__always)
     mutating func account(_ entry: EntryRef, sign: Int) {
         let bytes = sign &* charge(entry)
@@ -152,21 +148,20 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.add(bytes: bytes, isTombstone: isTombstone, sign: sign)
     }
 
-    /// Bytes of an entry: its share of entry page and index, and its chunks.
+    /// Returns the bytes charged for an entry, including its header, its share of the index and its chunks.
     @inline(__always)
     func charge(_ entry: EntryRef) -> Int { entry.charge(entries.base) }
 
     // MARK: Slots
 
-    /// Removes all entries and floors of a slot without raising floors: the peer no longer answers for it, and floors would refuse the same
-    /// entries when it does again.
-    /// O(entries of the slot and its neighbours), under the lock throughout: nobody sees it half forgotten.
+    /// Removes a slot's entries and resets its watermarks, which would otherwise reject the same entries if the slot returned to this peer.
+    /// This takes O(entries in the slot and its neighbours), and holds the lock throughout, so no caller sees a half-released slot.
     mutating func forget(_ slot: Int) {
         forgetEntries(slot) { _ in true }
         slots.forget(slot)
     }
 
-    /// Removes the entries of some caches from a slot without raising floors.
+    /// Removes the matching caches' entries from a slot without raising any watermarks.
     mutating func forgetEntries(_ slot: Int, where isGone: (UInt16) -> Bool) {
         var cursor: UInt32? = UInt32(slot) << 18
         while let start = cursor {
@@ -178,7 +173,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
         publishAge()
     }
 
-    /// Whether a slot has neither entries nor floors. O(entries of its first blocks).
+    /// Returns whether a slot has neither entries nor watermarks, in O(entries in its first index blocks).
     func isBlank(_ slot: Int) -> Bool {
         guard slots.hasNoFloor(slot) else { return false }
         var cursor: UInt32? = UInt32(slot) << 18, isEmpty = true
@@ -187,24 +182,24 @@ struct Shard: ~Copyable, @unchecked Sendable {  // unchecked: its memory is reac
     }
 }
 
-/// Counters of one shard.
+/// The statistics of one shard, which `ByteStore.memory` adds up.
 struct ShardCounts: Sendable {
     var evictions = 0
     var expiries = 0
     var collections = 0
     var clearances = 0
     var forgotten = ForgottenCounts()
-    /// Values and tombstones held.
+    /// The number of entries, including tombstones.
     var entries = 0
     var tombstones = 0
 }
 
-/// Keys compared eight bytes at a time.
+/// Compares keys for equality, eight bytes at a time.
 enum KeyBytes {
     @inline(__always)
     static func areEqual(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Bool {
         guard left.count == right.count else { return false }
-        guard let ours = left.baseAddress, let theirs = right.baseAddress else { return true }  // both are empty
+        guard let ours = left.baseAddress, let theirs = right.baseAddress else { return true }  // Both keys are empty.
         return areEqual(ours, theirs, left.count)
     }
 

@@ -1,19 +1,20 @@
 internal import Synchronization
 
-/// Blocks grow by two lines, then split; they shrink when they are sparse. What readers look at changes within a section of the gate.
+/// Resizing of the index. A block grows by two lines at a time, splits at its maximum size, and shrinks when it is sparse. Every change
+/// that lock-free readers can see is made under the sequence lock.
 extension ShardIndex {
     enum Room: Sendable { case ready, noMemory, crowded }
 
-    /// Makes room for one more entry of this hash, in a larger block if need be.
-    /// - Returns: `.crowded`: something must go from the lines of this hash first, as growing would not help or is not possible.
+    /// Makes room for one more entry with this hash, growing or splitting its block if necessary.
+    /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the hash's lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ gate: Gate) -> Room {
         if hasRoom(hash) { return .ready }
-        // Blocks leave their class as they grow: without this, a page of each class stays for the few that are behind.
+        // Growing blocks change their size class. Without compaction, the few that lag behind would pin a page in every class.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
             leaveClosedPages(&slab, gate)
             slab.finishClosing()
         }
-        for _ in 0..<64 {  // each round adds lines or a bit of the hash
+        for _ in 0..<64 {  // Each iteration adds lines or uses one more bit of the hash.
             if hasRoom(hash) { return .ready }
             let place = place(hash)
             let room = place.word.isEmpty ? begin(place, &slab, gate) : grow(place, &slab, gate)
@@ -24,7 +25,7 @@ extension ShardIndex {
 
     private func begin(_ place: Place, _ slab: inout Slab, _ gate: Gate) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
-        // The largest range around the position whose words are all empty.
+        // Find the largest aligned range of empty words around the position.
         var (start, size) = (place.position, 1)
         while place.owner != nil, size < place.count {
             let buddy = start ^ size
@@ -39,7 +40,7 @@ extension ShardIndex {
     private func grow(_ place: Place, _ slab: inout Slab, _ gate: Gate) -> Room {
         let old = place.word
         return withHandles(in: old) { all in
-            // Three full lines in a block that is half empty: equal hashes, which more lines do not spread.
+            // If the probed lines are full but the block is half empty, the hashes collide, and more lines would not spread them.
             if all.count * 2 < old.lines * IndexLine.places { return .crowded }
             if old.lines < IndexWord.linesMax {
                 let (room, block) = build(all, linesMin: old.lines + 2, &slab)
@@ -53,7 +54,7 @@ extension ShardIndex {
         }
     }
 
-    /// A new block with these entries. `.crowded`: they do not fit in 16 lines.
+    /// Builds a new block with these entries. The result is `.crowded` if they do not fit into 16 lines.
     private func build(
         _ handles: UnsafeMutableBufferPointer<UInt32>, linesMin: Int, _ slab: inout Slab
     ) -> (room: Room, block: IndexWord) {
@@ -92,7 +93,7 @@ extension ShardIndex {
     ) -> Room {
         let run = place.run
         if run.count == 1 { return deepen(place, &slab, gate) }
-        // The run is aligned to its size, which is a power of two: its half is the next bit of the hash.
+        // The run's size is a power of two and it is aligned to that size, so the next bit of the hash selects the half.
         let middle = run.lowerBound + run.count / 2
         var split = 0
         for position in 0..<handles.count
@@ -122,7 +123,7 @@ extension ShardIndex {
 
     private static func lines(for count: Int) -> Int { min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2)) }
 
-    /// Twice the words for the directory of the place; or a new one instead of the block, where there is none or it is full.
+    /// Doubles the directory that contains `place`. If there is none, or it is at its maximum size, this adds a directory below it.
     private func deepen(_ place: Place, _ slab: inout Slab, _ gate: Gate) -> Room {
         let depth = place.count.trailingZeroBitCount + 1
         if let owner = place.owner, depth <= IndexWord.depthMax, place.shift > 0 {
@@ -148,7 +149,7 @@ extension ShardIndex {
 
     // MARK: Shrinking
 
-    /// Gives back lines of a sparse block, or all of an empty one. Does nothing when there is no memory for the smaller one.
+    /// Shrinks a sparse block, or frees an empty one. It does nothing if there is no memory for the smaller block.
     func shrink(_ hash: UInt32, _ slab: inout Slab, _ gate: Gate) {
         let place = place(hash)
         let old = place.word
@@ -202,7 +203,7 @@ extension ShardIndex {
         }
     }
 
-    /// Calls `body` for each directory on the way to a hash that begins with this hash.
+    /// Calls `body` for each directory whose range of hashes starts exactly at `hash`.
     func forEachDirectory(from hash: UInt32, _ body: (Place) -> Void) {
         let first = Int(hash >> rootShift) - firstRoot
         var place = Place(words: UnsafeMutableRawPointer(roots), owner: nil, count: rootCount, position: first, shift: rootShift)

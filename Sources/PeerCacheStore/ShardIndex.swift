@@ -1,22 +1,22 @@
 internal import Synchronization
 
-/// Finds entries by hash: for each range of hashes a block of 2...16 cache lines with twelve places each. The ranges of a shard are in an
-/// array of roots; where a block is not enough, a directory of blocks over the next bits of the hash takes its place (Fagin et al.,
-/// "Extendible Hashing", 1979), and in a directory that is full another one.
+/// The hash index of a shard. Each range of hashes has a root, which points to a block of 2 to 16 cache lines with twelve positions each. A
+/// block that is too small is replaced by a directory of blocks, indexed by the next bits of the hash, and directories can be nested (Fagin
+/// et al., "Extendible Hashing", 1979).
 ///
-/// So the entries of a slot lie together in order of hash, which iteration needs, and growing moves at most 192 entries. An entry lies in
-/// the line that its hash names or one of the next two; ``IndexLine/overflow`` says whether to look on. At most 36 entries of one hash fit:
-/// hostile keys cost three lines, and crowd each other out.
+/// This keeps a slot's entries adjacent, which iteration needs, and growing moves at most 192 entries. An entry is in the line that its
+/// hash selects or in one of the next two, and ``IndexLine/overflow`` says whether a lookup must continue. So at most 36 entries can have
+/// the same hash, and deliberately colliding keys fill only three lines and then evict each other.
 struct ShardIndex {
-    /// Lines looked at.
+    /// The maximum number of lines that a lookup examines.
     static let probeMax = 3
 
     let entries: EntryMemory
-    /// Words of the ranges, those of this shard.
+    /// This shard's part of the store's array of roots.
     let roots: UnsafeMutablePointer<Atomic<UInt32>>
     let firstRoot: Int
     let rootCount: Int
-    /// hash >> rootShift is the range.
+    /// The root for a hash is `hash >> rootShift`.
     let rootShift: UInt32
 
     @inline(__always)
@@ -32,22 +32,22 @@ struct ShardIndex {
 
     // MARK: Ranges and directories
 
-    /// Where the word of a block is kept: in the roots or in a directory.
+    /// The location of a block's pointer, either in the roots or in a directory.
     struct Place {
-        /// First word of the directory; of the roots too.
+        /// The first word of the directory or of the roots.
         var words: UnsafeMutableRawPointer
-        /// Where the directory's own word is kept; nil for the roots.
+        /// The address of the word that points to the directory, or `nil` for the roots.
         var owner: UnsafeMutableRawPointer?
-        /// Number of words and position among them.
+        /// The number of words in the directory or in the roots.
         var count: Int
         var position: Int
-        /// A word stands for 2^shift hashes.
+        /// Each word covers 2^`shift` hashes.
         var shift: UInt32
 
         var address: UnsafeMutableRawPointer { words + position * 4 }
         var word: IndexWord { IndexWord(bits: Words.load32(address)) }
 
-        /// Positions that lead to the same block as this one. In the roots each has its own.
+        /// The positions that point to the same block as this one. Roots never share a block.
         var run: Range<Int> {
             guard owner != nil else { return position..<position + 1 }
             let bits = word.bits
@@ -65,21 +65,20 @@ struct ShardIndex {
         return place
     }
 
-    /// The place of a hash in the directory that is kept at `place`.
+    /// Returns the location for a hash inside the directory that `place` points to.
     func inside(_ directory: IndexWord, _ place: Place, _ hash: UInt32) -> Place {
         let shift = place.shift &- UInt32(directory.depth)
         let position = Int(hash &>> shift) & ((1 &<< directory.depth) &- 1)
         return Place(words: address(directory.offset), owner: place.address, count: 1 << directory.depth, position: position, shift: shift)
     }
 
-    /// The first hash behind the block, or the hole, that `hash` leads to.
+    /// Returns the first hash after the block, or the empty range, that contains `hash`.
     func end(of place: Place, _ hash: UInt32) -> UInt64 {
         let run = place.run
         let beyond = UInt64(run.upperBound - place.position) << UInt64(place.shift)
         return ((UInt64(hash) >> UInt64(place.shift)) << UInt64(place.shift)) + beyond
     }
 
-    /// The hashes of this shard.
     var hashes: Range<UInt64> {
         UInt64(firstRoot) << UInt64(rootShift)..<UInt64(firstRoot + rootCount) << UInt64(rootShift)
     }
@@ -96,9 +95,9 @@ struct ShardIndex {
         return word
     }
 
-    // MARK: Places
+    // MARK: Lookup, insertion and removal
 
-    /// The first handle under this hash for which `matches` is true, or 0.
+    /// Returns the first candidate for this hash that satisfies `matches`, or 0 if there is none.
     @inline(__always)
     func find(_ hash: UInt32, _ matches: (UInt32) -> Bool) -> UInt32 {
         let block = block(hash)
@@ -131,7 +130,7 @@ struct ShardIndex {
         return false
     }
 
-    /// False: the lines are full, nothing changed.
+    /// Adds a handle. Returns `false`, and changes nothing, if the hash's lines are full.
     func insert(_ hash: UInt32, _ handle: UInt32) -> Bool { insert(hash, handle, into: block(hash)) }
 
     func insert(_ hash: UInt32, _ handle: UInt32, into block: IndexWord) -> Bool {
@@ -152,7 +151,7 @@ struct ShardIndex {
         return false
     }
 
-    /// Removes the handle. True: its line is nearly empty, so ``shrink(_:_:)`` may be worth while.
+    /// Removes a handle. Returns `true` if its line is now nearly empty, so that ``shrink(_:_:_:)`` may be worthwhile.
     func remove(_ hash: UInt32, _ handle: UInt32) -> Bool {
         let block = block(hash)
         guard let (number, place) = locate(hash, handle, block) else {
@@ -168,7 +167,7 @@ struct ShardIndex {
         return line(block, number).count <= IndexLine.places / 4
     }
 
-    /// The entry lies elsewhere now.
+    /// Updates the index after an entry has been relocated.
     func moved(_ hash: UInt32, from old: UInt32, to new: UInt32) {
         let block = block(hash)
         guard let (number, place) = locate(hash, old, block) else { return assertionFailure("an entry is not in the index") }
@@ -189,7 +188,6 @@ struct ShardIndex {
         return nil
     }
 
-    /// Calls `body` for each handle of a block.
     @inline(__always)
     func forEach(in block: IndexWord, _ body: (UInt32) -> Void) {
         guard !block.isEmpty else { return }
@@ -203,7 +201,7 @@ struct ShardIndex {
         }
     }
 
-    /// Calls `body` with a copy of the block's handles, so that it may change the index.
+    /// Calls `body` with a copy of the block's handles, so that `body` may change the index.
     @inline(__always)
     func withHandles<Result>(
         in block: IndexWord, where isWanted: (UInt32) -> Bool = { _ in true }, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
@@ -219,8 +217,8 @@ struct ShardIndex {
         }
     }
 
-    /// Calls `body` with the entries of a slot that are in the block of `hash`, from that hash on and in no order.
-    /// - Returns: The first hash of the slot beyond the block, or nil if the block was its last.
+    /// Calls `body` with a slot's entries from `hash` to the end of the block that contains it, in no particular order.
+    /// - Returns: The slot's first hash after the block, or `nil` if this was the slot's last block.
     func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
         let place = place(hash), next = end(of: place, hash)
         withHandles(in: place.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
@@ -232,7 +230,7 @@ struct ShardIndex {
         return (0..<block.lines).reduce(0) { $0 + line(block, $1).count }
     }
 
-    /// The entry of the lowest stamp in the lines of this hash; 0 when they are empty.
+    /// Returns the entry with the lowest stamp in the lines that this hash probes, or 0 if they are empty.
     func lowestStamp(_ hash: UInt32) -> UInt32 {
         let block = block(hash)
         guard !block.isEmpty else { return 0 }

@@ -1,15 +1,15 @@
-/// Sizes in which pages are cut: chunks of keys and values, entries, and blocks of the index.
+/// The item sizes of the slab allocator. There are classes for chunks of keys and values, for entry headers, and for the index.
 ///
-/// Chunks: steps of 8 bytes to 128, 8 sizes per doubling to 2,048, then what divides a page by 7, 6, 5 and 4. Mean waste 7–9 %.
+/// Chunk sizes grow in steps of 8 bytes up to 128, and then in 8 steps per doubling up to 2,048. The largest sizes divide a page into 7, 6,
+/// 5 and 4 chunks. Rounding up wastes 7 to 9 % on average.
 enum SizeClass {
     static let count = 62
-    /// Longest chunk.
     static let chunkMax = 4096
     static let entry: UInt8 = 51
-    /// Blocks of the index: lines 2, 4 … 16 and, up to 4,096 bytes, directories.
+    /// The first index class. These classes hold blocks of 2, 4 … 16 lines, and directories of up to 4,096 bytes.
     static let indexFirst: UInt8 = 52
 
-    /// Bytes of an item.
+    /// Returns the item size of a class.
     @inline(__always)
     static func bytes(_ sizeClass: UInt8) -> Int {
         let number = Int(sizeClass)
@@ -33,7 +33,7 @@ enum SizeClass {
         }
     }
 
-    /// The smallest class for a chunk of 1...4,096 bytes.
+    /// Returns the smallest class that fits a chunk of 1 to 4,096 bytes.
     @inline(__always)
     static func chunk(_ bytes: Int) -> UInt8 {
         if bytes <= 128 { return bytes <= 16 ? 0 : UInt8((bytes &- 9) &>> 3) }
@@ -46,10 +46,10 @@ enum SizeClass {
     }
 }
 
-/// How key and content (tags and value) lie in chunks: one if they fit in 4,096 bytes, else a chain.
+/// Computes how a key and its content (tags and value) are laid out: in one chunk if they fit into 4,096 bytes, or else in a chain.
 ///
-/// One chunk: keyLength UInt16 | key | content. A chain begins keyLength UInt16 | 0 UInt16 | next UInt32 | key | part; its pieces are
-/// next UInt32 | part. All are full but the last.
+/// A single chunk is `keyLength UInt16 | key | content`. A chain starts with `keyLength UInt16 | 0 UInt16 | next UInt32 | key | part`, and
+/// continues with pieces of `next UInt32 | part`. All pieces but the last are full.
 struct ChunkLayout {
     static let header = 2
     static let chainHeader = 8
@@ -61,17 +61,16 @@ struct ChunkLayout {
 
     @inline(__always)
     var isChain: Bool { Self.header + keyBytes + contentBytes > SizeClass.chunkMax }
-    /// Class of the only or first chunk.
     @inline(__always)
     var firstClass: UInt8 { isChain ? SizeClass.chunk(SizeClass.chunkMax) : SizeClass.chunk(Self.header + keyBytes + contentBytes) }
-    /// Bytes of the content in the first chunk.
+    /// The number of content bytes in the first chunk.
     var firstPart: Int { isChain ? SizeClass.chunkMax - Self.chainHeader - keyBytes : contentBytes }
-    /// Pieces after the first chunk.
+    /// The number of pieces after the first chunk.
     var pieces: Int { (contentBytes - firstPart + Self.piecePart - 1) / Self.piecePart }
-    /// Class of the last piece of a chain.
+    /// The size class of a chain's last piece.
     var lastClass: UInt8 { SizeClass.chunk(contentBytes - firstPart - (pieces - 1) * Self.piecePart + Self.pieceHeader) }
 
-    /// Bytes taken.
+    /// The total size of all chunks.
     @inline(__always)
     var charge: Int {
         guard isChain else { return SizeClass.bytes(firstClass) }

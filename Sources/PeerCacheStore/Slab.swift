@@ -1,35 +1,32 @@
-/// The pages of one shard, each cut into items of one class. Under the shard's lock.
+/// The slab allocator of one shard. It divides each page into items of one size class, and is protected by the shard's lock.
 ///
-/// An item is named by its offset / 8 in the arena. A page with free items is in the list of its class, a full one in another; a page
-/// whose last item is freed goes back to the pool at once.
+/// An item is identified by its arena offset divided by 8. Each class has a list of partly used pages and a list of full pages. A page
+/// returns to the pool as soon as it is empty. Compaction *closes* pages, which excludes them from allocation while items move out.
 struct Slab: ~Copyable {
-    /// State of one class.
     struct Class {
-        /// First page with free items, and first without; 0: none.
+        /// The heads of the lists of partly used pages and of full pages. Zero means an empty list.
         var partial: UInt32 = 0
         var full: UInt32 = 0
-        /// Free items in pages that are not closed.
+        /// The number of free items in pages that are not closed.
         var freeCount: UInt32 = 0
         var itemBytes: UInt16 = 0
         var perPage: UInt16 = 0
     }
 
-    /// Bytes for the table of classes.
     static let tableBytes = SizeClass.count * MemoryLayout<Class>.stride
-    /// Most pages emptied in one go.
+    /// The maximum number of pages that one compaction closes.
     private static let closedMax = 32
 
     let arena: UnsafeMutablePointer<Arena>
     private let records: UnsafeMutablePointer<PageRecord>
     private let budget: UnsafeMutablePointer<ByteBudget>
     private let classes: UnsafeMutablePointer<Class>
-    /// First closed page.
+    /// The head of the list of closed pages.
     private(set) var closed: UInt32 = 0
-    /// Pages held, and bytes of free items in them.
     private(set) var pageCount = 0
     private(set) var freeBytes = 0
 
-    /// - Parameter table: ``tableBytes`` bytes that live as long.
+    /// - Parameter table: Points to ``tableBytes`` bytes that outlive the slab.
     init(arena: UnsafeMutablePointer<Arena>, budget: UnsafeMutablePointer<ByteBudget>, table: UnsafeMutableRawPointer) {
         self.arena = arena
         records = arena.pointee.records
@@ -54,7 +51,7 @@ struct Slab: ~Copyable {
 
     // MARK: Items
 
-    /// An item of a class, its bytes as they were. 0: no page to be had.
+    /// Allocates an uninitialized item. Returns 0 if that needs a new page and none is available.
     @inline(__always)
     mutating func allocate(_ sizeClass: UInt8) -> UInt32 {
         let state = classes + Int(sizeClass)
@@ -91,7 +88,7 @@ struct Slab: ~Copyable {
         return true
     }
 
-    /// Frees an item; its first word changes.
+    /// Frees an item, and overwrites its first word with the link of the free list.
     @inline(__always)
     mutating func free(_ item: UInt32) {
         let page = page(of: item)
@@ -101,7 +98,7 @@ struct Slab: ~Copyable {
         record.pointee.free = UInt16(truncatingIfNeeded: item & 2047)
         let wasFull = record.pointee.used == state.pointee.perPage
         record.pointee.used &-= 1
-        if record.pointee.isClosed { return }  // released or opened again by ``finishClosing()``
+        if record.pointee.isClosed { return }  // ``finishClosing()`` releases or reopens the page.
         state.pointee.freeCount &+= 1
         freeBytes &+= Int(state.pointee.itemBytes)
         if record.pointee.used == 0 {
@@ -120,11 +117,11 @@ struct Slab: ~Copyable {
         arena.pointee.give(page)
     }
 
-    // MARK: Emptying pages
+    // MARK: Compaction
 
-    /// Pages that would become free if the items of each class moved together.
+    /// The number of pages that compaction could free.
     var closablePages: Int { closablePages(0..<SizeClass.count) }
-    /// The same for blocks of the index, which are few: moving them is cheap.
+    /// The number of index pages that compaction could free. They are cheap to compact, because there are few index blocks.
     var closableIndexPages: Int { closablePages(Int(SizeClass.indexFirst)..<SizeClass.count) }
 
     private func closablePages(_ range: Range<Int>) -> Int {
@@ -141,8 +138,8 @@ struct Slab: ~Copyable {
         return copy
     }
 
-    /// Closes the emptiest pages of each class, as many as the free items of the others can take up.
-    /// - Returns: whether pages of chunks, of entries and of the index are among them; nil when none is.
+    /// Closes the emptiest pages of each class, as long as their items fit into the class's other pages.
+    /// - Returns: Which kinds of pages were closed, or `nil` if none were.
     mutating func closeEmptiest(from first: Int = 0) -> (chunks: Bool, entries: Bool, index: Bool)? {
         var kinds = (chunks: false, entries: false, index: false)
         var left = Self.closedMax
@@ -158,7 +155,7 @@ struct Slab: ~Copyable {
                 state.pointee.freeCount -= UInt32(free)
                 freeBytes -= free * Int(state.pointee.itemBytes)
                 left -= 1
-                // Its items will move into free ones of the other pages, which the next page cannot use as well.
+                // Reserve the free items that this page's items will move into, so that the next page does not count on them too.
                 state.pointee.freeCount -= UInt32(record(page).pointee.used)
                 switch UInt8(number) {
                 case SizeClass.entry: kinds.entries = true
@@ -168,10 +165,10 @@ struct Slab: ~Copyable {
             }
         }
         guard closed != 0 else { return nil }
-        // The plan is made: count the free items as they are again.
+        // All pages have been chosen, so undo the reservations.
         var page = closed
         while page != 0 {
-            let state = classes + Int(record(page).pointee.sizeClass)  // not by subscript: Thread Sanitizer takes it for another address
+            let state = classes + Int(record(page).pointee.sizeClass)  // A subscript would confuse Thread Sanitizer.
             state.pointee.freeCount += UInt32(record(page).pointee.used)
             page = record(page).pointee.next
         }
@@ -187,7 +184,7 @@ struct Slab: ~Copyable {
         return best == 0 ? nil : best
     }
 
-    /// Gives the emptied pages back and opens those that were not: an item in them belongs to a write that is not finished.
+    /// Releases the closed pages that are now empty. The others are reopened, because they contain items of an unfinished write.
     mutating func finishClosing() {
         while closed != 0 {
             let page = closed

@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 
-/// Per slot of a shard: whether it is held, and its floors.
+/// Tracks which of a shard's slots the store holds, and the eviction watermarks of their buckets.
 ///
-/// A slot has 8 buckets, each with a floor. In stores below 8 MiB neighbouring buckets share one, down to one per slot at 1 MiB, as the
-/// floors of all slots would else exceed the limit. A shared floor is only ever too high: it can cause a miss, never a stale hit.
+/// A slot has 8 buckets. In stores below 8 MiB, neighbouring buckets share a watermark, down to one per slot at 1 MiB, because the table
+/// would not fit otherwise. A shared watermark can only be too high, so it may cause a miss but never a stale hit.
 struct SlotTable: ~Copyable {
     let slots: Range<Int>
-    /// log2 of the floors per slot, 0...3.
+    /// The binary logarithm of the number of watermarks per slot, in `0...3`.
     private let floorBits: Int
     private let isHeldBits: UnsafeMutablePointer<UInt64>
     private let clocks: UnsafeMutablePointer<UInt64>
@@ -14,9 +14,9 @@ struct SlotTable: ~Copyable {
     private(set) var heldCount = 0
 
     /// - Parameters:
-    ///   - slots: a range of 0..<16,384, a multiple of 64 long.
-    ///   - floorsPerSlot: 1, 2, 4 or 8.
-    ///   - table: ``tableBytes(slots:floorsPerSlot:)`` zero bytes that live as long.
+    ///   - slots: A subrange of `0..<16_384` whose length is a multiple of 64.
+    ///   - floorsPerSlot: The number of watermarks per slot, which is 1, 2, 4 or 8.
+    ///   - table: Points to ``tableBytes(slots:floorsPerSlot:)`` zeroed bytes that outlive this value.
     init(slots: Range<Int>, floorsPerSlot: Int, table: UnsafeMutableRawPointer) {
         self.slots = slots
         floorBits = floorsPerSlot.trailingZeroBitCount
@@ -39,7 +39,7 @@ struct SlotTable: ~Copyable {
     mutating func adopt(_ slot: Int) {
         guard slots.contains(slot), !isHeld(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
-        isHeldBits[word] = isHeldBits[word] | 1 << UInt64(slot & 63)  // not `|=`: Swift 6.3.1 fails on it under Thread Sanitizer
+        isHeldBits[word] = isHeldBits[word] | 1 << UInt64(slot & 63)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
         heldCount += 1
     }
 
@@ -48,7 +48,7 @@ struct SlotTable: ~Copyable {
         heldCount = slots.count
     }
 
-    /// Makes the slot absent and its floors zero. Its entries are gone already.
+    /// Releases a slot and resets its watermarks. The caller must already have removed its entries.
     mutating func forget(_ slot: Int) {
         guard isHeld(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
@@ -61,33 +61,33 @@ struct SlotTable: ~Copyable {
         }
     }
 
-    /// Slots held, counted from scratch.
+    /// The number of held slots, recounted for the invariant check.
     var heldRecount: Int { (0..<slots.count / 64).reduce(0) { $0 + isHeldBits[$1].nonzeroBitCount } }
 
-    // MARK: Floors
+    // MARK: Watermarks
 
     private func floorPosition(_ bucket: BucketIndex) -> Int? {
         guard bucket.index >= 0, isHeld(bucket.slot) else { return nil }
         return (bucket.index >> (3 - floorBits)) - (slots.lowerBound << floorBits)
     }
 
-    /// The floor of a bucket, ``Stamp/zero`` in an absent slot.
+    /// Returns a bucket's watermark, or ``Stamp/zero`` if its slot is not held.
     func floor(_ bucket: BucketIndex) -> Stamp {
         guard let position = floorPosition(bucket) else { return .zero }
         return Stamp(clock: clocks[position], origin: origins[position])
     }
 
-    /// Whether all floors of the slot are zero.
+    /// Returns whether all watermarks of a slot are zero.
     func hasNoFloor(_ slot: Int) -> Bool {
         guard isHeld(slot) else { return true }
         var floor = (slot - slots.lowerBound) << floorBits
         let end = floor + (1 << floorBits)
-        // All slots are asked for one after the other: a closure would take seconds in a debug build.
+        // This is called for every slot in a row, so a closure would take seconds in a debug build.
         while floor < end, clocks[floor] == 0, origins[floor] == 0 { floor += 1 }
         return floor == end
     }
 
-    /// Floors rise only. Nothing happens in an absent slot.
+    /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not held.
     mutating func raiseFloor(_ bucket: BucketIndex, to stamp: Stamp) {
         guard let position = floorPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
         clocks[position] = stamp.clock

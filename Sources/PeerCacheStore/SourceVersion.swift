@@ -1,13 +1,12 @@
 package import PeerCacheCore
 internal import Synchronization
 
-/// The version that a cache's data source gave a value or its removal: the first eight bytes of what is stored, big end first, in caches that
-/// have versions. Of two contents the higher version is the newer one, whatever their stamps say; a replica of the source that lags behind
-/// cannot put back what it still has, as long as the newer content is held.
+/// The version that the data source assigned to a value or removal. Versioned caches store it big-endian in the first eight bytes.
+/// The higher version wins regardless of stamps, so a lagging replica of the data source cannot overwrite a newer cached entry.
 package enum SourceVersion {
     package static let bytes = 8
 
-    /// Nil: too short to have one.
+    /// Returns the version at the start of `content`, or `nil` if the content is too short.
     package static func read(_ content: UnsafeRawBufferPointer) -> UInt64? {
         content.count < bytes ? nil : UInt64(bigEndian: content.loadUnaligned(as: UInt64.self))
     }
@@ -17,22 +16,22 @@ extension ByteStore {
     /// Returns whether the cache's values begin with a ``SourceVersion``.
     package func isVersioned(_ cache: CacheIndex) -> Bool { shared.caches.pointee.isVersioned(cache.value) }
 
-    /// From now on what is stored of this cache begins with a ``SourceVersion``: call it before the first write.
+    /// Declares that the cache's values begin with a ``SourceVersion``. Call this before the first write.
     package func setVersioned(_ cache: CacheIndex) {
         shared.caches.pointee.cell(cache.value)?.pointee.isVersioned.store(true, ordering: .relaxed)
     }
 
-    /// As ``held(_:_:)``, with the version.
+    /// Like ``held(_:_:)``, but also reads the entry's source version.
     package func heldWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
         withShard(of: id, key) { shard, key in shard.held(id, key).map { shard.infoWithVersion($0) } }
     }
 
-    /// The version of what another peer sent of a cache; 0: the cache has none.
+    /// Returns the source version of content that another peer sent, or 0 if the cache is not versioned.
     package func sourceVersion(_ content: UnsafeRawBufferPointer, _ cache: CacheIndex) -> UInt64 {
         shared.caches.pointee.isVersioned(cache.value) ? SourceVersion.read(content) ?? 0 : 0
     }
 
-    /// Whether an entry of another holder would replace what is here. False when the slot is not held.
+    /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.
     package func wants(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64) -> Bool {
         guard isHeld(id.slot) else { return false }
         guard let held = heldWithVersion(id, key) else { return guardStamp(id, key) < stamp }
@@ -47,7 +46,7 @@ extension Shard {
         return info
     }
 
-    /// 0: the cache has none, or a removal came without.
+    /// Returns an entry's source version, or 0 if the cache is not versioned or the entry is a removal without a version.
     func sourceVersion(_ entry: EntryRef) -> UInt64 {
         let tagBytes = Int(entry.tagCount) * ValueTags.tagBytes, range = tagBytes..<tagBytes + SourceVersion.bytes
         guard shared.caches.pointee.isVersioned(entry.cache), Int(entry.contentBytes) >= range.upperBound else { return 0 }
@@ -58,13 +57,12 @@ extension Shard {
         }
     }
 
-    /// What the versions say of a write with a stamp; nil: nothing, the stamps decide.
+    /// Compares a write's source version with the stored one. Returns `nil` if the stamps must decide.
     ///
-    /// When stamps and versions contradict each other, the floor rises above both stamps: whoever asks later must not take the older
-    /// version for the newest because its stamp is.
-    /// - Parameter isMinted: the stamp is new, so nobody else has the content.
+    /// If versions and stamps disagree, the watermark rises above both stamps, so that the older version cannot win later by its stamp.
+    /// - Parameter isMinted: Whether the stamp was just minted, which means that no other peer has this write.
     mutating func judge(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isMinted: Bool) -> VersionJudgement? {
-        // A loader's word that there is nothing has no version: in place of a removal it would let older versions in again.
+        // An absence has no version. If it replaced a versioned tombstone, older versions could be stored again.
         if case .absence = request.content, found != 0, entries[found].state.isTombstone, sourceVersion(entries[found]) > 0 {
             return .older
         }
@@ -81,4 +79,5 @@ extension Shard {
     }
 }
 
+/// Whether a write's source version is older or newer than that of the stored entry.
 enum VersionJudgement { case older, newer }

@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// What the shards of one store share. Plain pointers, owned by ``ByteStore``: following a reference would cost a retain and a release on
-/// each hit.
+/// The state that all shards of a store share. ``ByteStore`` owns it. It uses raw pointers, because class references would cost a retain
+/// and a release on every hit.
 struct StoreShared {
     let budget: UnsafeMutablePointer<ByteBudget>
     let caches: UnsafeMutablePointer<CacheTable>
@@ -38,9 +38,9 @@ extension UnsafeMutablePointer where Pointee: ~Copyable {
     }
 }
 
-/// When the least recently used value of each shard was last used, so that a writer sees where older values lie without another lock.
+/// Publishes the age of each shard's oldest value, so that a writer can find a *donor* shard to evict from without taking its lock.
 ///
-/// Shards have no share of their own: without this one that starts late, when the memory is full, would evict its own few entries for ever.
+/// Shards have no fixed share of the memory. Without donors, a shard that starts late would keep evicting its own few entries.
 struct ShardAges: ~Copyable {
     /// The value that a shard would evict next.
     struct Victim {
@@ -48,14 +48,14 @@ struct ShardAges: ~Copyable {
         var isReloadable: Bool
     }
 
-    /// A donor's oldest value is at least this much older (in ticks: about four seconds) …
+    /// A donor's oldest value must be older than this many ticks, which is about four seconds.
     private static let marginTicks: Int32 = 64
-    /// … and at least twice as old as the writer's own.
+    /// A donor's oldest value must also be more than this many times as old as the writer's.
     private static let factor: Int32 = 2
     private static let looksMax = 8
 
     private let count: Int
-    /// 0: no value. Else the tick, with bit 32 set, and bit 33 if the value is reloadable.
+    /// Each word is 0 if the shard has no value. Otherwise it is the tick with bit 32 set, and bit 33 set if the value is reloadable.
     private let oldest: UnsafeMutablePointer<Atomic<UInt64>>
     private let hand = Atomic<Int>(0)
 
@@ -70,7 +70,6 @@ struct ShardAges: ~Copyable {
         oldest.deallocate()
     }
 
-    /// Bytes counted.
     static func charge(shards: Int) -> Int { AllocatorClass.charge(shards * MemoryLayout<Atomic<UInt64>>.stride) }
 
     /// - Parameter victim: `nil` if the shard has no value.
@@ -79,15 +78,15 @@ struct ShardAges: ~Copyable {
         if oldest[shard].load(ordering: .relaxed) != word { oldest[shard].store(word, ordering: .relaxed) }
     }
 
-    /// The next shard round robin. O(1).
+    /// Returns the next shard in round-robin order.
     func next() -> Int {
         let turn = hand.wrappingAdd(1, ordering: .relaxed).newValue
         return Int(UInt(bitPattern: turn) % UInt(count))
     }
 
-    /// The shard with the oldest value among the next eight round robin, if that is so much older than `own` that it should make the room.
-    /// A shard that would evict a reloadable value comes before one that would not, whatever their ages.
-    /// - Parameter hand: the last one looked at; the asking shard's own, as all ask at each eviction.
+    /// Checks the next eight shards and returns the one with the oldest value, if that value is much older than `own`. A shard that would
+    /// evict a reloadable value is preferred to one that would not, regardless of age.
+    /// - Parameter hand: The last shard that was checked. Each shard has its own cursor, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard count > 1 else { return nil }
         let ownAge = max(0, own.map { Tick($0.lastUse).distance(to: now) } ?? 0)

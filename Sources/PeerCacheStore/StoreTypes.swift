@@ -1,14 +1,14 @@
 package import PeerCacheCore
 
-/// Names a registered cache inside one store. Never sent to another peer: indices of two stores differ.
+/// Identifies a registered cache within one store. It is never sent to other peers, because each store assigns its own indices.
 package struct CacheIndex: Hashable, Sendable {
-    /// 0..<``CacheTable/cachesMax``.
+    /// The index, which is less than ``CacheTable/cachesMax``.
     package var value: UInt16
 
     package init(_ value: UInt16) { self.value = value }
 }
 
-/// What the store looks a key up by: the key's 64-bit hash under its cache's secret, and the cache. The key's bytes decide.
+/// Locates a key in the store, by its cache and its 64-bit hash under that cache's secret. Lookups also compare the key's bytes.
 package struct KeyID: Hashable, Sendable {
     package var hash: UInt64
     package var cache: CacheIndex
@@ -18,66 +18,63 @@ package struct KeyID: Hashable, Sendable {
         self.cache = cache
     }
 
-    /// The slot of the key: the top 14 bits of its hash.
     package var slot: Slot { Slot(hash: hash) }
-    /// The bucket of the key: the top 17 bits of its hash.
     package var bucket: BucketIndex { BucketIndex(hash: hash) }
 }
 
-/// What the store knows about a held entry besides its value.
+/// The metadata of a stored entry, which reads return along with the value.
 package struct EntryInfo: Hashable, Sendable {
     package var stamp: Stamp
-    /// From this tick on the entry is dead; nil: it lives until it is evicted or replaced. A tombstone always has one. See ``fresh(_:)``.
+    /// The tick at which the entry expires, or `nil` if it never does. A tombstone always has an expiry. See ``fresh(_:)``.
     package var expiry: Tick?
-    /// Length of the value, without its tags; 0 for a tombstone.
+    /// The length of the value without its tags, or 0 for a tombstone.
     package var valueBytes: Int
-    /// No value: a removal, or an absence.
+    /// Whether the entry has no value, because it records either a removal or an absence.
     package var isTombstone: Bool
-    /// The loader said that there is no value.
+    /// Whether the entry records that the loader found no value.
     package var isAbsence = false
-    /// Tags of the value.
     package var tagCount: UInt8 = 0
-    /// ``SourceVersion``, where it was asked for; 0: the cache has none.
+    /// The entry's ``SourceVersion``, or 0 if it was not requested or the cache is not versioned.
     package var sourceVersion: UInt64 = 0
 }
 
-/// Answer of ``ByteStore/copy(_:_:into:now:withTags:)``.
+/// The result of ``ByteStore/copy(_:_:into:now:withTags:)``.
 package enum ReadResult: Hashable, Sendable {
     /// The value's bytes are at the start of the destination.
     case hit(EntryInfo)
-    /// The value is longer than the destination, which was left as it was.
+    /// The value is longer than the destination, so nothing was copied.
     case tooSmall(EntryInfo)
-    /// Nothing held, or a tombstone, expired, or cleared with its cache.
+    /// The key is missing, removed, expired or cleared.
     case miss
 }
 
-/// Where a write comes from. Kept for admission policies: fills compete for room, explicit writes do not. Exact LRU admits both.
+/// Whether a caller wrote a value or it was loaded on a miss. Only loaded values must pass the admission filter. LRU admits both.
 package enum WriteKind: Hashable, Sendable { case explicit, fill }
 
-/// Answer to a write.
+/// The outcome of a write or a removal in the store.
 package enum WriteResult: Hashable, Sendable {
-    /// The store holds this write, now or already.
+    /// The write was stored, or the store already had it.
     case stored
-    /// A newer write is held; nothing changed.
+    /// The store has a newer write, and is unchanged.
     case superseded
-    /// Nothing is held: a floor stood against the write, or it could not be kept and the floor rose to its stamp.
+    /// The key has no entry. Either a watermark rejected the write, or it could not be stored and the watermark rose to its stamp.
     case forgotten
-    /// The slot is not held here, or the cache is unknown; nothing changed.
+    /// The store does not hold the slot or does not know the cache, and is unchanged.
     case notHolder
-    /// It got no stamp; nothing changed.
+    /// The caller declined to mint a stamp, and the store is unchanged.
     case refused
 }
 
-/// What a store refuses when it is made or a cache is registered.
+/// An error from creating a store, or from registering or configuring a cache.
 package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     case limitTooSmall(bytes: Int, minimum: Int)
     case invalidShards(count: Int, max: Int)
     case tooManyCaches(max: Int)
     case cacheNameTooLong(bytes: Int, max: Int)
     case tooManyQuotas(max: Int)
-    /// The limit is taken by what cannot be evicted.
+    /// Memory that cannot be evicted has used up the limit.
     case noRoom(bytes: Int, limit: Int)
-    /// The system refused addresses or memory.
+    /// The operating system refused to provide address space or memory.
     case noMemory(bytes: Int)
 
     package var description: String {
@@ -93,14 +90,14 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// What one cache holds. Entries that were cleared or expired count until a sweep drops them.
+/// The entry counts and memory use of one cache. Cleared and expired entries are included until a sweep drops them.
 package struct CacheUsage: Hashable, Sendable {
-    /// Values, without tombstones.
+    /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
-    /// Bytes of values and tombstones: 56 each for entry and index, and key and value with their rounding.
+    /// The bytes used by values and tombstones. Each takes 56 for its header and the index, plus its key and value, rounded up.
     package var bytes = 0
-    /// Of these, those of values.
+    /// The part of `bytes` that values use.
     package var valueBytes = 0
 
     mutating func add(_ other: CacheUsage) {
@@ -111,37 +108,35 @@ package struct CacheUsage: Hashable, Sendable {
     }
 }
 
-/// How often a write was answered ``WriteResult/forgotten``, by reason. Each counts up from 0 for the life of the store.
+/// Counts the writes whose result was ``WriteResult/forgotten`` since the store was created, by reason.
 package struct ForgottenCounts: Hashable, Sendable {
-    /// Nothing held, and a floor at or above the stamp.
+    /// The key had no entry, and a watermark was at or above the write's stamp.
     package var floor = 0
-    /// Key or value longer than allowed.
+    /// The key or the value was too long.
     package var tooLarge = 0
-    /// Everything evictable was gone and it still did not fit.
+    /// The entry did not fit even after evicting everything possible.
     package var noRoom = 0
-    /// Dead by its own ttl when it came.
+    /// The entry had already expired when it arrived.
     package var expired = 0
 }
 
-/// State and counters of a store, added up shard by shard: exact when nobody writes.
+/// The statistics of a store, for metrics. They are collected one shard at a time, so they are only exact if there are no writes.
 package struct StoreMemory: Hashable, Sendable {
-    /// Most bytes that may be counted.
     package var limit = 0
-    /// Bytes counted now: fixed tables and pages taken from the system.
+    /// The bytes that count against the limit, which are the fixed tables and the committed pages.
     package var counted = 0
-    /// Bytes of values and tombstones, as in ``CacheUsage/bytes``.
+    /// The bytes used by values and tombstones, as in ``CacheUsage/bytes``.
     package var charged = 0
-    /// Values held, without tombstones.
+    /// The number of values, without tombstones.
     package var entries = 0
     package var tombstones = 0
     package var slotsHeld = 0
-    /// Dropped to make room.
     package var evictions = 0
-    /// Dropped because their time was up, tombstones included.
+    /// The number of entries that were dropped because they expired, including tombstones.
     package var expiries = 0
-    /// Tombstones dropped before their time, because all together took more than 5 % of the limit.
+    /// The number of tombstones that were dropped early because tombstones exceeded 5 % of the limit.
     package var collections = 0
-    /// Dropped because their cache was cleared.
+    /// The number of entries that were dropped because their cache was cleared or a tag was removed.
     package var clearances = 0
     package var forgotten = ForgottenCounts()
 }

@@ -56,7 +56,7 @@ package final class TagRemovalLog: Sendable {
 
     // MARK: Queries
 
-    /// Reading the version takes no lock.
+    /// The current version. Reading it takes no lock.
     package var version: Version { Version(rawValue: published.load(ordering: .acquiring)) }
 
     /// Whether the log has a removal of one of the tags that applies to a value with this clock.

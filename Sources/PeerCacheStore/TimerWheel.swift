@@ -1,60 +1,58 @@
 package import PeerCacheCore
 
-/// Which entries are due: a hierarchical timer wheel (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987), whose lists go
-/// through `timerNext` and `timerBack` of the entries.
+/// Finds the expired entries of a shard (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987). Its lists are linked through
+/// the entries' `timerNext` and `timerBack`. The first entry's `timerBack` is the list's number with the top bit set.
 ///
-/// Five levels of 64 lists and one of 2. An entry lies at the lowest level whose span exceeds the time it has left: 4.1 s, 4.4 min, 4.7 h,
-/// 12 d, 2.2 y, 4.4 y. Time goes on in passes from ``current`` to a target. A pass visits each list at most once and moves what is not due
-/// to a lower level; it can stop after any entry. `timerBack` of the first entry of a list is the list's number with the top bit set.
+/// There are five levels of 64 lists and one of 2, which span 4.1 s, 4.4 min, 4.7 h, 12 days, 2.2 years and 4.4 years. An entry is in the
+/// lowest level whose span exceeds its remaining time. A *pass* advances the time from ``current`` to a target. It visits each list at most
+/// once, moves entries that are not yet due to a lower level, and can pause after any entry.
 package struct TimerWheel {
-    /// What a call of ``next(now:looks:_:)`` found.
+    /// The result of ``next(now:looks:_:)``.
     package enum Found: Hashable, Sendable {
-        /// Due, and no longer in the wheel.
+        /// This entry has expired, and was removed from the wheel.
         case due(UInt32)
         /// Nothing more is due at `now`.
         case nothing
-        /// The looks are used up.
+        /// The work budget is used up.
         case paused
     }
 
     private static let levels = 6
     private static let listCount = 323
-    /// The list that a pass takes apart.
+    /// The number of the list that the current pass is draining.
     private static let draining = 322
     private static let marker: UInt32 = 1 << 31
-    /// Bytes for the heads of the lists, all zero at first.
     package static let tableBytes = (listCount + 1) * MemoryLayout<UInt32>.stride
 
     private let heads: UnsafeMutablePointer<UInt32>
-    /// A bit per list that is not empty, by level. The vector serves as a fixed-size array, because `InlineArray` needs macOS 26.
+    /// A bit mask of the non-empty lists of each level. The vector serves as a fixed-size array, because `InlineArray` needs macOS 26.
     private var occupied = SIMD8<UInt64>.zero
-    /// Everything due up to here was found.
+    /// All entries that expire up to this tick have been returned.
     private var current: UInt32
-    /// Where the running pass goes, its level, and the lists of that level that it has not visited yet.
+    /// The state of the current pass, which is its target tick, the level that it has reached, and the unvisited lists of that level.
     private var target: UInt32
     private var level = 0
     private var unvisited: UInt64 = 0
     private var isPassing = false
-    /// Entries in the wheel.
     package private(set) var count = 0
 
-    /// - Parameter table: ``tableBytes`` zero bytes that live as long.
+    /// - Parameter table: Points to ``tableBytes`` zeroed bytes that outlive the wheel.
     package init(table: UnsafeMutableRawPointer, now: Tick) {
         heads = table.bindMemory(to: UInt32.self, capacity: Self.listCount)
         current = now.value
         target = now.value
     }
 
-    // MARK: Entries come and go
+    // MARK: Adding and removing entries
 
-    /// Adds an entry that is in no list. One that is due already is found by the next pass.
+    /// Adds an entry that is not in the wheel. If it has already expired, the next pass returns it.
     package mutating func insert(_ handle: UInt32, expiry: Tick, _ entries: EntryMemory) {
         place(handle, expiry.value, entries)
         count += 1
     }
 
     private mutating func place(_ handle: UInt32, _ expiry: UInt32, _ entries: EntryMemory) {
-        // Relative to the end of the pass, as it may have visited the lists on the way there.
+        // Place the entry relative to the target, because the current pass may already have visited the lists before it.
         let left = max(1, Int32(bitPattern: expiry &- target))
         let time = target &+ UInt32(bitPattern: left)
         let level = (Int32.bitWidth - 1 - left.leadingZeroBitCount) / 6
@@ -71,7 +69,7 @@ package struct TimerWheel {
         if list < Self.draining { occupied[list / 64] |= 1 << UInt64(list % 64) }
     }
 
-    /// Takes an entry out. It must be in the wheel.
+    /// Removes an entry, which must be in the wheel.
     package mutating func remove(_ handle: UInt32, _ entries: EntryMemory) {
         let (next, back) = (entries[handle].timerNext, entries[handle].timerBack)
         if next != 0 { entries[next].timerBack = back }
@@ -85,23 +83,24 @@ package struct TimerWheel {
         count -= 1
     }
 
-    /// The entry lies at `handle` now: tell its neighbours.
+    /// Updates the neighbours' links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: EntryMemory) {
         let (next, back) = (entries[handle].timerNext, entries[handle].timerBack)
         if next != 0 { entries[next].timerBack = handle }
         if back & Self.marker == 0 { entries[back].timerNext = handle } else { heads[Int(back & ~Self.marker)] = handle }
     }
 
-    // MARK: Time goes on
+    // MARK: Advancing time
 
-    /// Whether a pass to `now` has something to do. To be asked before the first entry comes: an empty wheel goes to any time, back as well.
+    /// Returns whether the wheel needs to advance to `now`. Check this before the first insert, because an empty wheel must first jump to
+    /// the current time, even if that is backwards.
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
         count == 0 ? now.value != current : isPassing || Int32(bitPattern: now.value &- current) > 0
     }
 
-    /// The next entry due at `now`, taken out of the wheel. Time that goes back is ignored.
-    /// - Parameter looks: entries that may still be looked at; counted down.
+    /// Removes and returns the next entry that is due at `now`. If `now` has moved backwards, the wheel keeps its own time.
+    /// - Parameter looks: The number of entries that may still be examined. It is decremented for each one.
     package mutating func next(now: Tick, looks: inout Int, _ entries: EntryMemory) -> Found {
         guard count > 0 else {
             (current, target, isPassing) = (now.value, now.value, false)
@@ -129,14 +128,14 @@ package struct TimerWheel {
         }
     }
 
-    /// Detaches the next list of the pass; or goes up a level, or ends the pass.
+    /// Detaches the pass's next list. If the level has none left, this moves up a level or ends the pass.
     private mutating func advance(_ entries: EntryMemory) {
         let lists = unvisited & occupied[level]
         if lists != 0 {
             let index = lists.trailingZeroBitCount
             unvisited &= ~(1 << UInt64(index))
             occupied[level] &= ~(1 << UInt64(index))
-            // Detached before it is walked: an entry that is put back into the same list is not met again.
+            // Detach the list before draining it, so that an entry that is put back into the same list is not visited again.
             let head = heads[level * 64 + index]
             heads[level * 64 + index] = 0
             heads[Self.draining] = head
@@ -149,13 +148,13 @@ package struct TimerWheel {
         }
     }
 
-    /// How many lists of a level lie between the current time and the target.
+    /// Returns how many lists of a level are between the current time and the target.
     private func steps(_ level: Int) -> UInt32 {
         let shift = UInt32(6 * level)
         return ((target >> shift) &- (current >> shift)) & (UInt32.max >> shift)
     }
 
-    /// Entries above level 0 lie in a list strictly ahead of the current one: those behind it went down when it was reached.
+    /// Selects the lists to visit. The level's current list is skipped, because its entries moved down when the wheel reached it.
     private mutating func startLevel(_ level: Int) {
         self.level = level
         let steps = steps(level)
@@ -169,7 +168,7 @@ package struct TimerWheel {
         for step in 0..<steps { unvisited |= 1 << UInt64((first &+ step &+ 1) & (size - 1)) }
     }
 
-    /// What does not agree, or nil. For tests.
+    /// Returns a description of the first inconsistency, or `nil` if there is none. This is for tests.
     package func check(_ entries: EntryMemory) -> String? {
         var seen = 0
         for list in 0..<Self.listCount {

@@ -5,36 +5,36 @@ internal import PeerCacheCore
 /// There is one shared list set, and one for each cache with a quota. Once a cache is known to be reloadable, the values that exist only
 /// in the cache move from the shared set to one of their own, so that they can be evicted last (`Protocol.md, "Isolation of caches"`).
 struct ValueOrder: ~Copyable {
-    /// Bytes for the ticks at which the eras began.
+    /// The size of the table that records when each era began.
     static let tableBytes = 256 * MemoryLayout<UInt32>.stride
-    /// Caches with a quota at a time.
+    /// The maximum number of caches that can have a quota at the same time.
     static let quotasMax = 64
 
     private let kind: PolicyKind
     private let isExact: Bool
     private var clock = EraClock()
-    /// The shared set, then those of ``owners``.
+    /// The shared list set, followed by one for each element of ``owners``.
     private var sets: UnsafeMutablePointer<EvictionPolicy>
     private var owners: [UInt16] = []
-    /// Stands in ``owners`` for all caches that have no quota and are not reloadable.
+    /// The element of ``owners`` that represents all caches that have no quota and are not reloadable.
     private static let cacheOnly = UInt16.max
-    /// By cache index. It is empty until the first cache is reloadable.
+    /// Whether each cache is reloadable, by cache index. The array is empty until the first cache is marked as reloadable.
     private var reloadable: [Bool] = []
     /// Whether the next victim is a reloadable value, because the other values take at most half of the shard.
     private(set) var evictsReloadableFirst = false
     var fates = FateTable()
-    /// The set with the longest unused value, looked up again from time to time; only of interest when there are several.
+    /// The position of the set with the least recently used value. It is refreshed periodically, and only matters with several sets.
     private var oldestPosition = 0
     private var looksUntilOldest = 0
-    /// Sketches or fates got no memory the last time.
+    /// Whether the last attempt to grow a sketch or the table of removal causes was refused memory.
     private var isRefused = false
     private let published: ReaderEra
     private let began: UnsafeMutablePointer<UInt32>
 
     /// - Parameters:
-    ///   - isExact: each hit moves, under ``PolicyKind/lru``.
-    ///   - entriesExpected: how many there will be when memory runs out, roughly and rather too few.
-    ///   - table: ``tableBytes`` zero bytes that live as long.
+    ///   - isExact: Whether ``PolicyKind/lru`` moves an entry to the front on every hit.
+    ///   - entriesExpected: A low estimate of the number of entries when memory is full.
+    ///   - table: Points to ``tableBytes`` zeroed bytes that outlive this value.
     init(
         _ kind: PolicyKind, isExact: Bool, entriesExpected: Int, published: ReaderEra, table: UnsafeMutableRawPointer
     ) {
@@ -50,7 +50,7 @@ struct ValueOrder: ~Copyable {
         }
     }
 
-    /// To be called before the order goes.
+    /// Frees all memory. This must be called before the value is destroyed.
     mutating func deallocate(_ memory: CountedMemory) {
         fates.removeAll(memory)
         for position in 0..<setCount { sets[position].releaseMemory(memory) }
@@ -60,8 +60,7 @@ struct ValueOrder: ~Copyable {
 
     // MARK: Events
 
-    /// A value came. It is in no list.
-    /// - Parameter count: values and tombstones of the shard.
+    /// Adds a value that is not in any list. `count` is the number of values and tombstones in the shard.
     @inline(__always)
     mutating func inserted(_ handle: UInt32, explicit: Bool, count: Int, now: Tick, _ entries: EntryMemory) {
         fates.expect(entries: count)
@@ -77,7 +76,6 @@ struct ValueOrder: ~Copyable {
         sets[position(handle, entries)].hit(handle, era: clock.era, entries)
     }
 
-    /// A value got another one in its place.
     mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: EntryMemory) {
         sets[position(handle, entries)].replaced(handle, costBefore: costBefore, explicit: explicit, era: clock.era, entries)
     }
@@ -89,8 +87,8 @@ struct ValueOrder: ~Copyable {
 
     // MARK: Victims
 
-    /// The value to go next, 0 when there is none but `spared`. It must go: the policy has taken its decision.
-    /// - Parameter incoming: cost of the value that needs the room, 0 when memory is given away.
+    /// Returns the next value to evict, or 0 if there is none but `spared`. The caller must evict it, because the policy assumes so.
+    /// - Parameter incoming: The cost of the value that needs the room, or 0 if the memory is needed elsewhere.
     @inline(__always)
     mutating func victim(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         owners.isEmpty
@@ -98,7 +96,7 @@ struct ValueOrder: ~Copyable {
             : victimOfSets(incoming: incoming, sparing: spared, entries)
     }
 
-    /// From the set with the longest unused value: a quota is a ceiling, not a reserve.
+    /// Chooses a victim from the set with the least recently used value. Sets with a quota are included, because a quota reserves nothing.
     private mutating func victimOfSets(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         let first = oldestSet(entries)
         for step in 0..<setCount {
@@ -108,13 +106,13 @@ struct ValueOrder: ~Copyable {
         return 0
     }
 
-    /// The next value of this cache, 0 when it has no quota, or no value but `spared`.
+    /// Returns a cache's next value to evict, or 0 if the cache has no quota or no value other than `spared`.
     mutating func victim(of cache: UInt16, incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
         guard let owner = owners.firstIndex(of: cache) else { return 0 }
         return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
     }
 
-    /// The set with the longest unused value among those that may be evicted from. The result is reused for 64 calls.
+    /// Returns the set with the least recently used value among those that may be evicted from. The result is reused for 64 calls.
     private mutating func oldestSet(_ entries: EntryMemory) -> Int {
         looksUntilOldest -= 1
         if looksUntilOldest > 0, oldestPosition < setCount, sets[oldestPosition].oldest != 0 { return oldestPosition }
@@ -133,8 +131,8 @@ struct ValueOrder: ~Copyable {
         return min(oldestPosition, setCount - 1)
     }
 
-    /// About when the oldest value was last used; nil when there is none. Hits do not count under ``PolicyKind/tinyLFU``, and a value that was
-    /// left where it is for more than 16 turnovers looks younger.
+    /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
+    /// this time. Eras wrap around, so a value that has not moved for more than 16 turnovers appears younger.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
         let oldest = owners.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
@@ -150,10 +148,10 @@ struct ValueOrder: ~Copyable {
         owners.isEmpty ? 0 : owners.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
     }
 
-    /// The set that has a cache's values if the cache has no quota.
+    /// Returns the position of the set that holds a cache's values if the cache has no quota.
     private func sharedPosition(of cache: UInt16) -> Int { isReloadable(cache) ? 0 : (owners.firstIndex(of: Self.cacheOnly) ?? -1) + 1 }
 
-    /// Gives the cache a list set of its own, and moves its values there as they are.
+    /// Gives a cache its own list set, and moves its values there in their current order.
     mutating func addSet(for cache: UInt16, _ entries: EntryMemory) {
         appendSet(for: cache)
         move(from: sharedPosition(of: cache), to: setCount - 1, entries) { $0 == cache }
@@ -168,7 +166,7 @@ struct ValueOrder: ~Copyable {
         owners.append(owner)
     }
 
-    /// Moves the values of some caches from set to set, each into the list that corresponds to its own, in their order.
+    /// Moves the matching caches' values to the corresponding lists of another set, and keeps their order.
     private func move(from source: Int, to target: Int, _ entries: EntryMemory, where isMoved: (_ cache: UInt16) -> Bool) {
         for list in sets[source].lists {
             var handle = list.back
@@ -183,7 +181,7 @@ struct ValueOrder: ~Copyable {
         }
     }
 
-    /// Takes it away again. Its values become the newest of the shared lists.
+    /// Removes a cache's own list set. Its values become the newest of the shared lists.
     mutating func removeSet(of cache: UInt16, _ memory: CountedMemory, _ entries: EntryMemory) {
         guard let owner = owners.firstIndex(of: cache) else { return }
         let (position, last) = (owner + 1, setCount - 1)
@@ -198,7 +196,7 @@ struct ValueOrder: ~Copyable {
 
     func hasSet(of cache: UInt16) -> Bool { owners.contains(cache) }
 
-    /// Bytes of the sets beside the shared one, for one more cache.
+    /// The bytes charged for each additional list set.
     static let setCharge = AllocatorClass.charge(MemoryLayout<EvictionPolicy>.stride)
 
     // MARK: Reloadable values
@@ -223,7 +221,7 @@ struct ValueOrder: ~Copyable {
 
     // MARK: Memory
 
-    /// Whether sketches or fates are not of the right size.
+    /// Whether a sketch or the table of removal causes needs resizing.
     @inline(__always)
     var isResizeDue: Bool { fates.isResizeDue || kind != .lru && isSomeResizeDue }
 
@@ -232,18 +230,18 @@ struct ValueOrder: ~Copyable {
         return false
     }
 
-    /// As ``resize(_:)``, unless that got no memory: then a sweep makes room first.
+    /// Calls ``resize(_:)``, unless the last call was refused memory. In that case the next sweep makes room and retries.
     mutating func resizeUnlessRefused(_ memory: CountedMemory) {
         if !isRefused { resize(memory) }
     }
 
-    /// The store will not be as large as was expected: tables may become as small as what is held needs.
+    /// Discards the size estimates after the limit was lowered, so that the tables can shrink to fit the current entries.
     mutating func expectNothing() {
         fates.expectNothing()
         for position in 0..<setCount { sets[position].expectNothing() }
     }
 
-    /// One step for each set. False when memory was refused.
+    /// Resizes each table by one step. Returns `false` if memory was refused.
     @discardableResult
     mutating func resize(_ memory: CountedMemory) -> Bool {
         var isGranted = !fates.isResizeDue || fates.resize(memory)
@@ -254,16 +252,16 @@ struct ValueOrder: ~Copyable {
         return isGranted
     }
 
-    /// Pages of sketches and fates.
+    /// The number of arena pages that the sketches and the removal causes use.
     var pages: Int { (0..<setCount).reduce(fates.pieces) { $0 + sets[$1].pieces } }
 
-    /// Bytes counted for their smaller parts, and for the sets of caches with a quota.
+    /// The bytes charged for the heap-allocated parts of those tables, and for the additional list sets.
     var heapCharge: Int {
         let bytes = (0..<setCount).reduce(fates.bytes) { $0 + sets[$1].bytes }
         return CountedMemory.heapCharge(bytes - pages * LineTable.pieceBytes) + owners.count * Self.setCharge
     }
 
-    /// All lists, for the recount.
+    /// The lists of all sets, for the invariant check.
     var lists: [PolicyList] { (0..<setCount).flatMap { sets[$0].lists } }
 }
 
@@ -283,7 +281,7 @@ extension EntryMemory: PolicyEntries {
     @inline(__always) package func setEra(_ handle: UInt32, _ era: UInt8) { self[handle].era = era }
 }
 
-/// Memory for sketches, within the store's limit: whole pieces are pages of the arena, smaller ones come from the heap.
+/// Allocates memory for sketches within the store's limit. Whole pieces are arena pages, and smaller ones come from the heap.
 struct CountedMemory: PolicyMemory {
     let budget: UnsafeMutablePointer<ByteBudget>
     let arena: UnsafeMutablePointer<Arena>
@@ -316,6 +314,6 @@ struct CountedMemory: PolicyMemory {
         budget.pointee.release(Self.heapCharge(bytes))
     }
 
-    /// With the allocator's part. Linear, so that it can be recounted from the sum.
+    /// Adds the allocator's overhead to a size. The formula is linear, so that the invariant check can recompute it from a total.
     static func heapCharge(_ bytes: Int) -> Int { bytes + bytes / LineTable.lineBytes }
 }

@@ -7,7 +7,7 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     /// Creates a tag that came from a peer of commit a5176cb. Such peers know only the lower half of the hash.
     package init(legacyHash: UInt32) { rawValue = UInt64(legacyHash) }
 
-    /// Stands for tags that are too many to list. Every removal in the cache applies to it.
+    /// Represents a list of tags that is too long to store. Every tag removal in the cache applies to it.
     package static let wildcard = HashedTag(rawValue: .max)
 
     package var legacyHash: UInt32 { UInt32(truncatingIfNeeded: rawValue) }

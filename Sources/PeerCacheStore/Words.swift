@@ -1,7 +1,7 @@
 internal import Synchronization
 
-/// Relaxed atomic access to words of the store's memory. A reader without a lock may read any of it while a writer changes it, so every
-/// word that it can meet is written through here; plain moves on x86-64 and arm64.
+/// Relaxed atomic loads and stores on the store's memory, which compile to plain moves on x86-64 and arm64. Lock-free readers race with
+/// writers, so every word that a reader can reach must be written through this type.
 enum Words {
     @inline(__always)
     static func load(_ address: UnsafeRawPointer) -> UInt64 {
@@ -23,7 +23,7 @@ enum Words {
         address.assumingMemoryBound(to: Atomic<UInt32>.self).pointee.store(word, ordering: .relaxed)
     }
 
-    /// Copies whole words, both sides aligned to 8.
+    /// Copies whole words. Both addresses must be aligned to 8 bytes.
     @inline(__always)
     static func copy(to target: UnsafeMutableRawPointer, from source: UnsafeRawPointer, bytes: Int) {
         var offset = 0
@@ -34,16 +34,14 @@ enum Words {
     }
 }
 
-/// Writes bytes one after the other into memory that readers may look at: whole words, of which the last is filled up with zeros.
+/// Appends bytes to memory that lock-free readers may read. It stores whole words atomically, and pads the last one with zeros.
 struct WordWriter {
     private var target: UnsafeMutableRawPointer
     private var word: UInt64
-    /// Bytes in `word`, 0...7.
+    /// The number of bytes buffered in `word`, which is at most 7.
     private var filled: Int
 
-    /// - Parameters:
-    ///   - target: aligned to 8.
-    ///   - head: begins the first word with `headBytes` bytes, fewer than 8; the others are 0.
+    /// Starts writing at `target`, which must be aligned to 8 bytes, with a prefix of fewer than 8 bytes. The rest of `head` must be zero.
     @inline(__always)
     init(_ target: UnsafeMutableRawPointer, head: UInt64, headBytes: Int) {
         self.target = target

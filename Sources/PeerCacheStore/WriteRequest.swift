@@ -1,10 +1,10 @@
 internal import PeerCacheCore
 
-/// A write on its way into a shard. The pointers are good for the call.
+/// The parameters of a write, as `ByteStore` passes them to a shard. The pointers are only valid during the call.
 struct WriteRequest {
     enum Content {
         case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind)
-        /// Dead from `keep` on. The bytes are empty, or a ``SourceVersion``.
+        /// A removal that expires at `keep`. Its bytes are either empty or a ``SourceVersion``.
         case tombstone(UnsafeRawBufferPointer, keep: Tick)
         /// The loader found no value.
         case absence(ttl: Duration)
@@ -12,10 +12,10 @@ struct WriteRequest {
     var id: KeyID
     var key: UnsafeRawBufferPointer
     var content: Content
-    /// Of a value: see ``ValueTags/bytes``.
+    /// The value's tags, encoded as in ``ValueTags/bytes``.
     var tags = UnsafeRawBufferPointer(start: nil, count: 0)
     var now: Tick
-    /// Of the cache's values.
+    /// The cache's stale window in ticks.
     var afterlife: UInt32 = 0
 
     static let keyBytesMax = 1024
@@ -26,10 +26,9 @@ struct WriteRequest {
         case .absence: UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
-    /// Bytes of tags and value.
     @inline(__always)
     var contentBytes: Int { value.count &+ tags.count }
-    /// The length of the content as an entry has it, with the number of tags.
+    /// The entry's length field, which packs the content length and the length code of the tags.
     var length: UInt32 {
         if case .absence = content { return EntryRef.absence }
         return UInt32(truncatingIfNeeded: contentBytes) | ValueTags.code(forLength: tags.count / ValueTags.tagBytes) &<< 27
@@ -42,7 +41,7 @@ struct WriteRequest {
         }
     }
 
-    /// The half of the hash that the store keeps.
+    /// The upper half of the key's hash, which is the only part that the store keeps.
     @inline(__always)
     var hash: UInt32 { UInt32(truncatingIfNeeded: id.hash &>> 32) }
 
@@ -61,22 +60,22 @@ struct WriteRequest {
     }
 }
 
-/// Memory that a write has got and not used yet. It is kept while the lock is released, or a long value might never get all of its pieces.
+/// The memory that an unfinished write has allocated. It is kept between attempts, or a large value might never get all its pieces.
 struct PendingWrite: Sendable {
-    /// Handle of an entry.
+    /// The handle of the new entry.
     var entry: UInt32 = 0
     /// The only or first chunk.
     var chunk: UInt32 = 0
-    /// Later pieces, the last one first.
+    /// The head of the chain of further pieces, which are allocated from last to first.
     var pieces: UInt32 = 0
     var pieceCount = 0
 }
 
-/// What a shard did with a write.
+/// The outcome of one attempt to write to a shard.
 enum WriteStep: Sendable {
     case done(WriteResult, Stamp)
-    /// It evicted what it may under one lock; lock again and go on.
+    /// The shard has evicted as much as it may without releasing its lock. The caller must retry.
     case again
-    /// Other shards must give a page, beginning with `donor`. Nothing was minted or changed, but own entries may be evicted.
+    /// Another shard must free a page, starting with `donor`. Nothing was minted or stored, but this shard may have evicted entries.
     case blocked(donor: Int)
 }

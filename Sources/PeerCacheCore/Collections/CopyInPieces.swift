@@ -1,7 +1,7 @@
 extension UnsafeMutableRawPointer {
-    /// Copies many bytes, 2 KiB at a time. More at once glibc 2.36 copies by `rep movsb`, which takes AMD's Zen 3 20 times as long if the target
-    /// begins up to 31 bytes further into its page than the source (reports from other systems: github.com/microsoft/STL/issues/5658).
-    /// - Parameter source: does not overlap the target.
+    /// Copies bytes between buffers that do not overlap, 2 KiB at a time. For larger copies glibc 2.36 uses `rep movsb`, which is 20 times
+    /// slower on AMD Zen 3 if the target's page offset is up to 31 bytes above the source's (for reports from other systems, see
+    /// github.com/microsoft/STL/issues/5658).
     package func copyInPieces(from source: UnsafeRawPointer, byteCount: Int) {
         for offset in stride(from: 0, to: byteCount, by: 2048) {
             (self + offset).copyMemory(from: source + offset, byteCount: min(2048, byteCount - offset))

@@ -1,9 +1,9 @@
-/// A set of slots: one bit each, 2 KiB.
+/// A set of slots, stored as a 2 KiB bitmap.
 ///
 /// This does not use `BitSet` of swift-collections, because dependencies are not optimised in test builds. There it is 15 to 50 times
 /// slower for the operations that the simulator runs for every slot.
 package struct SlotSet: Hashable, Sendable {
-    /// Size on the wire: lowest bit of the first byte first.
+    /// The encoded size. Slot 0 is the lowest bit of the first byte.
     package static let byteCount = Slot.count / 8
 
     private var words: [UInt64]
@@ -11,10 +11,10 @@ package struct SlotSet: Hashable, Sendable {
 
     private static let none = [UInt64](repeating: 0, count: Slot.count / 64)
 
-    /// Without an allocation.
+    /// Creates an empty set without allocating.
     package init() { words = Self.none }
 
-    /// Nil unless there are exactly ``byteCount`` bytes, or none: the empty set.
+    /// Decodes a set. An empty buffer is the empty set. Returns `nil` for any other length than ``byteCount``.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         self.init()
         if bytes.isEmpty { return }
@@ -32,7 +32,7 @@ package struct SlotSet: Hashable, Sendable {
 
     package var isEmpty: Bool { count == 0 }
 
-    /// For the wire; nothing for the empty set.
+    /// The wire encoding, which has no bytes if the set is empty.
     package var bytes: [UInt8] {
         if isEmpty { return [] }
         return [UInt8](unsafeUninitializedCapacity: Self.byteCount) { buffer, initialized in
@@ -93,10 +93,10 @@ package struct SlotSet: Hashable, Sendable {
         }
     }
 
-    /// The slots, ascending.
+    /// The slots in ascending order.
     package var slots: [Slot] { first(count) }
 
-    /// The lowest `limit` slots, ascending.
+    /// Returns the lowest `limit` slots in ascending order.
     package func first(_ limit: Int) -> [Slot] {
         let limit = min(limit, count)
         var slots: [Slot] = []

@@ -1,6 +1,6 @@
-/// A dictionary whose order is that of its keys: nothing a machine does may depend on hashing.
+/// A dictionary that is sorted by key. State machines use it to stay deterministic, because the order of a `Dictionary` is random.
 ///
-/// Two arrays, so that all values are at hand without a copy. Lookup O(log n), insertion and removal O(n).
+/// Keys and values are in separate arrays, so `values` needs no copy. A lookup takes O(log n), and an insertion or removal O(n).
 @usableFromInline
 package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
     @usableFromInline var keyStorage: [Key] = []
@@ -40,7 +40,7 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
         change(key, body)
     }
 
-    /// Changes a held value in place, without a copy. Nil: the key is not held.
+    /// Changes a key's value in place, without copying it. Returns `nil` if the key is missing.
     @discardableResult
     @inlinable package mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {
         let index = position(of: key)
@@ -65,12 +65,12 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
         valueStorage = kept.map { valueStorage[$0] }
     }
 
-    /// The first index whose key is not below `key`.
+    /// Returns the index of the first key that is not less than `key`.
     @inlinable package func position(of key: Key) -> Int { keyStorage.partitioningIndex { $0 >= key } }
 }
 
 extension RandomAccessCollection where Index == Int {
-    /// The first index whose element belongs to the second part, behind which all do; the end if none does. O(log count).
+    /// Returns the first index that satisfies the predicate, or `endIndex`, in O(log n). All later elements must satisfy it too.
     @inlinable
     package func partitioningIndex(where isInSecondPart: (Element) -> Bool) -> Int {
         var low = startIndex, high = endIndex

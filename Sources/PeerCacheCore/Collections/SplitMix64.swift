@@ -1,4 +1,4 @@
-/// A machine's own randomness (Steele et al., "Fast Splittable Pseudorandom Number Generators", 2014): its state is the seed that came in.
+/// A seeded generator that keeps state machines reproducible (Steele et al., "Fast Splittable Pseudorandom Number Generators", 2014).
 @usableFromInline
 package struct SplitMix64: RandomNumberGenerator, Sendable {
     @usableFromInline var state: UInt64
@@ -13,15 +13,15 @@ package struct SplitMix64: RandomNumberGenerator, Sendable {
         return mixed ^ (mixed >> 31)
     }
 
-    /// Uniform in 0..<`count`; 0 for a count below 1.
+    /// Returns a uniformly distributed number in `0..<count`, or 0 if `count` is less than 1.
     @inlinable package mutating func below(_ count: Int) -> Int { count <= 1 ? 0 : Int.random(in: 0..<count, using: &self) }
 
-    /// Uniform in 0...`limit`, in nanoseconds; zero for a negative limit.
+    /// Returns a uniformly distributed duration of up to `limit`, in whole nanoseconds, or zero if `limit` is negative.
     @inlinable package mutating func duration(upTo limit: Duration) -> Duration {
         .nanoseconds(Int64.random(in: 0...max(0, limit.nanosecondsSaturating), using: &self))
     }
 
-    /// `duration` ± 10 %, so that peers that started together drift apart.
+    /// Returns `duration` with ±10 % jitter, so that peers that started together drift apart.
     @inlinable package mutating func around(_ duration: Duration) -> Duration {
         duration - duration / 10 + self.duration(upTo: duration / 5)
     }

@@ -1,44 +1,43 @@
-/// The cluster's time as one peer knows it: milliseconds since 1970 that its monotonic clock counts. Whoever sets a wall clock changes nothing.
+/// One peer's view of the cluster time, in milliseconds since 1970. It starts at the wall clock and then follows the monotonic clock, so
+/// wall-clock adjustments have no effect. The type reads no clock itself, and takes the time as a parameter.
 ///
-/// The wall clock is read when the peer starts. If two peers are more than 10 s apart, one of them gives way: StoreLayout.md, "Stamps and clocks".
-/// It goes forwards at once, as that only ends some entries early; backwards with a new id and an empty store, as its stamps lie ahead.
-///
-/// Pure: monotonic nanoseconds and the wall clock come in.
+/// If two peers are more than 10 s apart, one of them adopts the other's time (StoreLayout.md, "Stamps and clocks"). Moving forwards only
+/// expires some entries early. Moving backwards needs a new ID and an empty store, because old stamps would beat new writes.
 package struct ClusterTime: Sendable {
-    /// Two readings that are further apart contradict each other.
+    /// The maximum difference between the times of two peers that agree.
     package static let offsetMillisecondsMax: UInt64 = 10_000
-    /// A peer that is alone counts as a newcomer for so long.
+    /// How long after its start a peer that is alone counts as a newcomer.
     private static let newcomerMilliseconds: Int64 = 60_000
-    /// Only peers heard within this time count (``weight(members:at:)``).
+    /// Only peers that were seen within this interval count towards ``weight(members:at:)``.
     package static let heardNanoseconds: Int64 = 20_000_000_000
-    /// The most by which one frame moves this time.
+    /// The maximum amount by which one frame can advance this time.
     private static let stepMillisecondsMax: Int64 = 10
-    /// For so long the same peer must contradict before one that is no newcomer gives way. That is longer than the time above, as a peer that
-    /// stood still counts the others until that is over, though they have gone on without it.
+    /// How long the same peer must disagree before an established peer yields. This must exceed `heardNanoseconds`, because a peer that was
+    /// paused keeps counting the other members for that long, although they have continued without it.
     private static let doubtMilliseconds: Int64 = 30_000
-    /// A peer that was not met for so long has stopped contradicting. Refused peers meet again after 5 s.
+    /// A disagreement is forgotten after this long without a handshake. Rejected peers reconnect after 5 s.
     private static let silenceMilliseconds: Int64 = 20_000
 
-    /// What comes of another peer's hello.
+    /// The result of comparing this time with the one in another peer's hello.
     package enum Verdict: Hashable, Sendable {
-        /// The two agree. This peer may have gone forwards for that.
+        /// The times agree, possibly because this peer has moved forwards.
         case accepted
-        /// The two cannot work together now.
+        /// The times disagree, so the peers cannot work together for now.
         case refused
-        /// This peer has to start over (``startOver()``).
+        /// This peer must move backwards, by calling ``startOver(at:)``.
         case startsOver
     }
 
     private var hybrid = HybridLogicalClock()
-    /// Cluster time less monotonic time, in milliseconds.
+    /// The cluster time minus the monotonic time, in milliseconds.
     package private(set) var offset: Int64
-    /// Monotonic milliseconds.
+    /// The peer's start time, in monotonic milliseconds.
     private let startedAt: Int64
-    /// Monotonic milliseconds at which this time last went forwards after another peer's.
+    /// When this time last advanced towards another peer's, in monotonic milliseconds.
     private var followedAt: Int64
-    /// The peer that contradicts, and monotonic milliseconds of the first and the last time.
+    /// The peer that disagrees, and when it first and last did so, in monotonic milliseconds.
     private var doubt: (peer: PeerID, since: Int64, last: Int64)?
-    /// What to start over with.
+    /// The offset that `startOver(at:)` will adopt.
     private var nextOffset: Int64?
 
     package init(now nanoseconds: Int64, wallMilliseconds: UInt64, ageMilliseconds: Int64 = 0) {
@@ -55,30 +54,30 @@ package struct ClusterTime: Sendable {
     @inline(__always)
     private func milliseconds(at nanoseconds: Int64) -> UInt64 { UInt64(max(0, nanoseconds / 1_000_000 &+ offset)) }
 
-    /// Milliseconds since 1970 and a counter, without advancing the clock.
+    /// Returns the current reading of the hybrid logical clock, without advancing it.
     package func reading(at now: Int64) -> UInt64 { hybrid.reading(wallMilliseconds: milliseconds(at: now)) }
 
-    /// A reading above every earlier one of this peer, and above `clock`.
+    /// Returns a new reading that is higher than `clock` and all earlier readings of this peer.
     package mutating func mint(above clock: UInt64, at now: Int64) -> UInt64 {
         hybrid.mint(above: clock, wallMilliseconds: milliseconds(at: now))
     }
 
-    /// The machine was suspended, and its monotonic clock stood still meanwhile.
+    /// Adds time during which the machine was suspended, because the monotonic clock does not count it.
     package mutating func skip(milliseconds: Int64) { offset &+= milliseconds }
 
     // MARK: Other peers
 
-    /// What this time counts against another one: the number of peers that have it, 0 for a newcomer that is alone.
-    /// - Parameter members: those that this peer has heard within ``heardNanoseconds``, and itself; 0 for an observer.
+    /// Returns this time's weight in a disagreement. It is the number of peers that share the time, or 0 for a newcomer that is alone.
+    /// - Parameter members: The number of peers seen within ``heardNanoseconds``, including this one, or 0 for an observer.
     package func weight(members: Int, at now: Int64) -> Int {
         members == 1 && now / 1_000_000 &- startedAt < Self.newcomerMilliseconds ? 0 : members
     }
 
-    /// Takes in the reading of a frame on an open connection. One that is behind does no harm: it may have been on its way for long.
+    /// Merges the clock reading of a received frame. An old reading is harmless, because the frame may have been delayed.
     ///
-    /// Whoever is behind follows by a thousandth at most: that is more than clocks drift apart, and one that runs too fast takes nobody along.
-    /// After a quiet time it does so in small steps, as entries end when their time is reached.
-    /// - Returns: false: it is too far ahead, and nothing has changed.
+    /// A peer that is behind catches up by at most 0.1 % of the elapsed time. That exceeds normal drift, but a fast clock cannot drag the
+    /// cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
+    /// - Returns: `false` if the reading is too far ahead. Nothing has changed then.
     package mutating func hear(_ reading: UInt64, at now: Int64) -> Bool {
         let mine = milliseconds(at: now), milliseconds = now / 1_000_000
         guard hybrid.merge(reading, wallMilliseconds: mine, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
@@ -90,10 +89,10 @@ package struct ClusterTime: Sendable {
 
     /// Compares this time with the one in another peer's hello.
     /// - Parameters:
-    ///   - theirWeight: the other peer's ``weight(members:at:)``.
-    ///   - members: as for ``weight(members:at:)``.
-    ///   - delay: milliseconds that the hello may have been on its way.
-    ///   - wall: milliseconds since 1970 by this machine's wall clock.
+    ///   - theirWeight: The other peer's ``weight(members:at:)``.
+    ///   - members: The member count, as for ``weight(members:at:)``.
+    ///   - delay: The longest time that the hello may have been in transit, in milliseconds.
+    ///   - wall: Returns this machine's wall-clock time, in milliseconds since 1970.
     package mutating func meet(
         _ peer: PeerID, _ reading: UInt64, weight theirWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
     ) -> Verdict {
@@ -108,17 +107,17 @@ package struct ClusterTime: Sendable {
             return !Self.isApart(theirs, above: wall) && !Self.isApart(wall, above: theirs &+ delay)
         }
         if own == 0 {
-            // Two newcomers: the one behind loses nothing when it goes forwards.
+            // Between two newcomers, the one that is behind yields, because moving forwards loses nothing.
             if theirWeight > 0 || isAhead { return giveWay(to: theirs, at: now) }
         } else if contradictsForLong(peer, at: now), theirWeight > own || theirWeight == own && wallAgrees() {
             return giveWay(to: theirs, at: now)
         }
-        // A newcomer that is behind goes forwards when it reads this peer's hello.
+        // A newcomer that is behind will move forwards when it reads this peer's hello.
         return theirWeight == 0 && isBehind ? .accepted : .refused
     }
 
-    /// Goes on with the time that this peer gave way to. Call it with a new id and an empty store.
-    /// - Returns: whether there is one; its readings may be below earlier ones.
+    /// Adopts the earlier time that this peer has yielded to. The peer must have a new ID and an empty store.
+    /// - Returns: Whether there was such a time. If so, new readings may be lower than earlier ones.
     package mutating func startOver(at now: Int64) -> Bool {
         guard let nextOffset else { return false }
         self = ClusterTime(offset: nextOffset, startedAt: startedAt, now: now / 1_000_000)

@@ -1,8 +1,8 @@
-/// The bounds of a histogram of durations.
+/// The bucket boundaries of a latency histogram, for metrics.
 package struct DurationBuckets: Sendable {
-    /// Upper bounds, ascending; what is longer than the last has a bucket of its own.
+    /// The upper bounds in ascending order. An additional bucket counts the durations above the last bound.
     package let nanoseconds: [Int64]
-    /// The bounds in seconds, as Prometheus writes them: the label `le`.
+    /// The bounds in seconds, formatted for the Prometheus label `le`.
     package let labels: [String]
 
     init(microseconds: [Int64]) {
@@ -10,16 +10,16 @@ package struct DurationBuckets: Sendable {
         labels = microseconds.map { "\(Double($0) / 1_000_000)" } + ["+Inf"]
     }
 
-    /// Operations and calls: a call within a data centre takes 0.1 ms, one that loads up to ten seconds.
+    /// The buckets for operations and remote calls, which take from 0.1 ms within a data centre to ten seconds if they load a value.
     package static let calls = DurationBuckets(
         microseconds: [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 100_000, 500_000, 2_000_000, 10_000_000])
-    /// Loaders.
+    /// The buckets for the run time of loaders.
     package static let loads = DurationBuckets(
         microseconds: [5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000])
-    /// What waits for an event loop.
+    /// The buckets for event-loop delays.
     package static let delays = DurationBuckets(microseconds: [1000, 5000, 20_000, 50_000, 100_000, 200_000, 500_000, 2_000_000])
 
-    /// O(buckets); most durations are in the first ones.
+    /// Returns the bucket for a duration in nanoseconds. A linear search is enough, because most durations are in the first buckets.
     package func index(of duration: Int64) -> Int {
         var index = 0
         while index < nanoseconds.count, duration > nanoseconds[index] { index += 1 }
@@ -28,8 +28,8 @@ package struct DurationBuckets: Sendable {
 }
 
 extension [UInt64] {
-    /// The duration, in nanoseconds, that a share of those in a histogram's counts did not exceed: within its bucket in proportion, as Prometheus'
-    /// `histogram_quantile` does it. Nil: there are none. Above the last bound: that bound.
+    /// Estimates a quantile in nanoseconds from a histogram's counts, interpolating linearly like Prometheus' `histogram_quantile`. The
+    /// result is capped at the last bound. Returns `nil` if the histogram is empty.
     package func quantile(_ share: Double, _ buckets: DurationBuckets) -> Double? {
         let total = reduce(0, &+)
         guard total > 0, count == buckets.labels.count else { return nil }

@@ -1,9 +1,9 @@
-/// Hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014): 48 bits of milliseconds and a 16-bit counter in one word.
-///
-/// Pure: the time comes in, ``ClusterTime`` in a peer. A full counter carries into the milliseconds, which differs from the paper's pair but keeps the order.
+/// The clock from which stamps are minted (Kulkarni et al., "Logical Physical Clocks", 2014). A reading packs 48 bits of milliseconds and a
+/// 16-bit counter into one word. Unlike in the paper, a full counter carries into the milliseconds, which preserves the order.
+/// The caller passes in the physical time, which for a peer is its ``ClusterTime``.
 @usableFromInline
 package struct HybridLogicalClock: Sendable {
-    /// The highest reading given out or merged so far.
+    /// The highest reading that has been minted or merged so far.
     package private(set) var last: UInt64 = 0
 
     package init() {}
@@ -17,25 +17,24 @@ package struct HybridLogicalClock: Sendable {
     /// Returns the first reading of a millisecond. This also converts a length of time to a difference between readings.
     package static func reading(atMilliseconds milliseconds: UInt64) -> UInt64 { min(milliseconds, millisecondsMax) << 16 }
 
-    /// A reading above all earlier ones and not below the wall clock.
-    /// - Parameter wallMilliseconds: milliseconds since 1970.
+    /// Returns a new reading that is higher than all earlier ones and not below `wallMilliseconds`, which counts from 1970.
     package mutating func tick(wallMilliseconds: UInt64) -> UInt64 {
         let (next, overflow) = last.addingReportingOverflow(1)
         last = max(Self.reading(atMilliseconds: wallMilliseconds), overflow ? last : next)
         return last
     }
 
-    /// A reading above `clock` as well.
+    /// Returns a new reading that is also higher than `clock`.
     package mutating func mint(above clock: UInt64, wallMilliseconds: UInt64) -> UInt64 {
         last = max(last, clock)
         return tick(wallMilliseconds: wallMilliseconds)
     }
 
-    /// What the clock shows, without advancing it.
+    /// Returns the current reading without advancing the clock.
     package func reading(wallMilliseconds: UInt64) -> UInt64 { max(last, Self.reading(atMilliseconds: wallMilliseconds)) }
 
-    /// Takes in a reading of another peer. False, and nothing is changed, when it lies more than `offsetMillisecondsMax` ahead of the wall
-    /// clock: one wrong clock must not drag the cluster.
+    /// Merges another peer's reading. Returns `false`, and changes nothing, if the reading is more than `offsetMillisecondsMax` ahead of
+    /// the wall clock, so that one faulty clock cannot drag the cluster along.
     package mutating func merge(_ remote: UInt64, wallMilliseconds: UInt64, offsetMillisecondsMax: UInt64) -> Bool {
         guard Self.isAcceptable(remote, wallMilliseconds: wallMilliseconds, offsetMillisecondsMax: offsetMillisecondsMax) else {
             return false

@@ -1,9 +1,9 @@
-/// What a pure core is told about time: monotonic nanoseconds for its timers and the hybrid logical clock's reading for its records.
+/// The current time as a state machine receives it, with monotonic nanoseconds for timers and a hybrid logical clock reading for records.
 @usableFromInline
 package struct Instant: Hashable, Comparable, Sendable {
-    /// Monotonic; the zero is arbitrary.
+    /// The monotonic time since an arbitrary origin.
     @usableFromInline package var nanoseconds: Int64
-    /// Reading of the hybrid logical clock (see ``Stamp/clock``).
+    /// The reading of the hybrid logical clock (see ``Stamp/clock``).
     @usableFromInline package var hlc: UInt64
 
     @inlinable package init(nanoseconds: Int64, hlc: UInt64 = 0) {
@@ -16,13 +16,12 @@ package struct Instant: Hashable, Comparable, Sendable {
 
     package static let zero = Instant(nanoseconds: 0)
 
-    /// Saturates instead of overflowing. The HLC reading is kept.
+    /// Adds a duration to the monotonic time, and saturates on overflow. The `hlc` reading is unchanged.
     @inlinable package static func + (instant: Instant, duration: Duration) -> Instant {
         let (sum, overflow) = instant.nanoseconds.addingReportingOverflow(duration.nanosecondsSaturating)
         return Instant(nanoseconds: overflow ? .max : sum, hlc: instant.hlc)
     }
 
-    /// Time from `right` to `left`; negative when `left` is earlier.
     @inlinable package static func - (left: Instant, right: Instant) -> Duration {
         let (difference, overflow) = left.nanoseconds.subtractingReportingOverflow(right.nanoseconds)
         return .nanoseconds(overflow ? .max : difference)
@@ -34,7 +33,7 @@ package struct Instant: Hashable, Comparable, Sendable {
 }
 
 extension Duration {
-    /// Nanoseconds, saturated to ±`Int64.max`.
+    /// The duration in nanoseconds, clamped to ±`Int64.max`.
     @inlinable package var nanosecondsSaturating: Int64 {
         let (seconds, attoseconds) = components
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
@@ -43,7 +42,7 @@ extension Duration {
         return overflowed ? (seconds < 0 ? -.max : .max) : sum
     }
 
-    /// Milliseconds, rounded up, saturated to 0...`Int64.max`.
+    /// The duration in milliseconds, rounded up and clamped to `0...Int64.max`.
     @inlinable package var millisecondsRoundedUp: Int64 {
         let nanoseconds = max(0, nanosecondsSaturating)
         return nanoseconds / 1_000_000 + (nanoseconds % 1_000_000 == 0 ? 0 : 1)

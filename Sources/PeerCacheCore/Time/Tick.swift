@@ -1,4 +1,4 @@
-/// The stores' time: milliseconds since 1970 / 64, the low 32 bits, compared with wrap-around.
+/// The byte store's unit of time. It counts 64 ms intervals since 1970 in 32 bits, and is compared with wrap-around.
 @usableFromInline
 package struct Tick: Hashable, Sendable {
     @usableFromInline package var value: UInt32
@@ -6,12 +6,11 @@ package struct Tick: Hashable, Sendable {
     @inlinable package init(_ value: UInt32) { self.value = value }
     @inlinable package init(milliseconds: UInt64) { value = UInt32(truncatingIfNeeded: milliseconds >> 6) }
 
-    /// Milliseconds in one tick.
     @inlinable package static var milliseconds: UInt64 { 64 }
-    /// The furthest a tick may lie ahead and still compare as later: a little over four years.
+    /// The furthest that a tick can be ahead and still compare as later, which is a little over four years.
     @inlinable package static var horizon: UInt32 { .max / 2 }
 
-    /// Ticks from `self` to `other`, negative when `other` is earlier.
+    /// Returns the number of ticks from `self` to `other`, which is negative if `other` is earlier.
     @inlinable package func distance(to other: Tick) -> Int32 { Int32(bitPattern: other.value &- value) }
 
     @inlinable package func isAtOrAfter(_ other: Tick) -> Bool { other.distance(to: self) >= 0 }

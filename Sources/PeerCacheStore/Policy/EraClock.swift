@@ -1,16 +1,15 @@
-/// Counts inserts in eras of a sixteenth of a turnover. An entry carries the era in which it was last put to the front of a list, so a hit
-/// in the same era needs no move and writes nothing.
+/// Divides inserts into *eras*, each a sixteenth of a full turnover of the entries. An entry records the era in which it last moved to the
+/// front of its list, so further hits in that era need no write.
 ///
-/// Inserts and not seconds: without inserts nothing moves, and where the list turns over faster than a fixed interval, an interval would
-/// turn LRU into FIFO.
+/// Eras are measured in inserts because the order only matters when entries are inserted. With a fixed time interval, LRU would degrade to
+/// FIFO whenever the list turns over faster than that interval.
 package struct EraClock {
     package private(set) var era: UInt8 = 0
     private var inserts = 0
 
     package init() {}
 
-    /// - Parameter entries: how many there are.
-    /// - Returns: whether a new era begins.
+    /// Counts an insert into a shard that has `entries` entries. Returns whether a new era has begun.
     @inline(__always) @discardableResult
     package mutating func inserted(entries: Int) -> Bool {
         inserts &+= 1

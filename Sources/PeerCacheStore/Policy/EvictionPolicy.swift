@@ -1,36 +1,33 @@
-/// How a store chooses what to evict.
+/// The algorithm that a store uses to choose entries for eviction.
 package enum PolicyKind: Hashable, Sendable, CaseIterable {
     /// Least recently used.
     case lru
-    /// Adaptive W-TinyLFU: fills compete by frequency of use.
+    /// Adaptive W-TinyLFU, which admits loaded values based on how often their keys are used.
     case tinyLFU
 }
 
-/// The policy of one list set: which entry goes when memory is needed. It owns no entries; the store tells what happens to them, under the
-/// lock, and passes the way to see them. Nothing allocates but ``resize(_:)``.
+/// Orders a set of entries and chooses which one to evict when memory is needed.
 ///
-/// The owner also tells the era of each event (``EraClock``): what new entries carry, and those that come to the front of a list.
-///
-/// A structure with a switch and not an enumeration with payloads: a payload cannot be changed in place.
+/// The policy does not own the entries. The store reports each event under its lock, and passes the current era (``EraClock``) and an
+/// accessor for the entries. Only ``resize(_:)`` allocates. This is not an enum, because payloads cannot be mutated in place.
 package struct EvictionPolicy: ~Copyable {
     package let kind: PolicyKind
-    /// The entries under ``PolicyKind/lru``. Unless every hit moves its entry, a hit does so at most once per era, so the order is wrong by
-    /// a sixteenth of a turnover at most.
+    /// The list for ``PolicyKind/lru``. Unless `movesOnEveryHit` is set, an entry moves at most once per era, so the order is off by at
+    /// most a sixteenth of a turnover.
     private(set) var lru = PolicyList(queue: 1)
     private let movesOnEveryHit: Bool
     private(set) var tinyLFU: TinyLFU
 
     /// - Parameters:
-    ///   - entriesExpected: how many there will be when memory runs out, roughly; 0: unknown. Memory for the sketch of as many is
-    ///     asked for at once, so it should rather be too low. Too low, the first decisions are a little worse.
-    ///   - movesOnEveryHit: exact LRU instead of once per era.
+    ///   - entriesExpected: The estimated number of entries when memory is full, or 0 if unknown. Prefer a low estimate, because the sketch
+    ///     is allocated up front, and a sketch that is too small only makes the first decisions slightly worse.
+    ///   - movesOnEveryHit: Whether to use exact LRU, instead of moving an entry once per era.
     package init(_ kind: PolicyKind, entriesExpected: Int = 0, movesOnEveryHit: Bool = false) {
         self.kind = kind
         self.movesOnEveryHit = movesOnEveryHit
         tinyLFU = TinyLFU(entriesExpected: entriesExpected)
     }
 
-    /// Entries in the lists.
     package var count: Int {
         switch kind {
         case .lru: lru.count
@@ -38,7 +35,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// Sum of the costs of the entries in the lists.
+    /// The total cost of the entries in the lists.
     package var cost: Int {
         switch kind {
         case .lru: lru.cost
@@ -46,7 +43,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// An entry that is among the longest unused, for its era; 0 when there is none.
+    /// One of the least recently used entries, or 0 if there is none. Callers use its era to compare ages.
     package var oldest: UInt32 {
         switch kind {
         case .lru: lru.back
@@ -54,7 +51,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// All of them, for recounts.
+    /// All lists of the policy.
     package var lists: [PolicyList] {
         switch kind {
         case .lru: [lru]
@@ -64,8 +61,8 @@ package struct EvictionPolicy: ~Copyable {
 
     // MARK: Events
 
-    /// A new entry, in no list so far, with its hash and cost.
-    /// - Parameter explicit: written by a caller, not filled after a miss: it need not compete.
+    /// Adds a new entry, whose hash and cost must already be set.
+    /// - Parameter explicit: Whether a caller wrote the value, as opposed to a load on a miss. Explicit writes are always admitted.
     @inline(__always)
     package mutating func inserted(_ handle: UInt32, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         switch kind {
@@ -76,7 +73,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// The entry was read. Nothing happens to one that is in no list.
+    /// Records a read. Entries that are not in a list are ignored.
     @inline(__always)
     package mutating func hit(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
@@ -89,7 +86,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// The entry got another value. ``PolicyEntries/cost(_:)`` is the new one already.
+    /// Records that an entry's value was replaced. ``PolicyEntries/cost(_:)`` must already return the new cost.
     package mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
@@ -101,7 +98,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// The entry goes, for whatever reason. Nothing happens to one that is in no list.
+    /// Removes an entry from its list. Entries that are not in a list are ignored.
     @inline(__always)
     package mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
@@ -111,7 +108,7 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// An entry that comes from another policy of the same kind, out of the list with this number: it is neither used nor compared.
+    /// Takes over an entry from list `queue` of another policy of the same kind. This does not count as a use, and bypasses admission.
     package mutating func taken(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
         case .lru: lru.pushFront(handle, entries)
@@ -119,10 +116,10 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// No more entries are expected than there are.
+    /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
     package mutating func expectNothing() { tinyLFU.expectNothing() }
 
-    /// An entry was copied to `handle` from another place, which is no longer in use.
+    /// Updates the list links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
@@ -131,11 +128,11 @@ package struct EvictionPolicy: ~Copyable {
         }
     }
 
-    /// The entry to drop next; 0 when there is none but `spared`. It stays in its list until ``removed(_:_:)``. Call it again while memory
-    /// is short, and then insert.
+    /// Returns the next entry to evict, or 0 if there is none but `spared`. The entry stays in its list until ``removed(_:_:)`` is called.
+    /// Evict until there is enough memory, and insert the new entry afterwards.
     /// - Parameters:
-    ///   - incoming: cost of the entry that needs the room, 0 when memory is given away.
-    ///   - spared: an entry that must stay, 0 when there is none.
+    ///   - incoming: The cost of the entry that needs the room, or 0 if the memory is needed elsewhere.
+    ///   - spared: An entry that must not be evicted, or 0.
     @inline(__always)
     package mutating func victim(incoming: Int, sparing spared: UInt32 = 0, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         switch kind {
@@ -146,23 +143,23 @@ package struct EvictionPolicy: ~Copyable {
 
     // MARK: Memory
 
-    /// Bytes of the sketch. It stays empty under ``PolicyKind/lru``.
+    /// The size of the frequency sketch, which is zero for ``PolicyKind/lru``.
     package var bytes: Int { tinyLFU.bytes }
 
-    /// How many of them are in whole pieces of 16 KiB.
+    /// The number of whole 16 KiB pieces in the sketch.
     package var pieces: Int { tinyLFU.pieces }
 
-    /// Whether the sketch is too small or much too large for the entries. To be asked after an insert or removal.
+    /// Whether the sketch is too small or much too large for the number of entries. Check this after an insert or a removal.
     @inline(__always)
     package var isResizeDue: Bool { kind == .tinyLFU && tinyLFU.isResizeDue }
 
-    /// One step towards the right size, at most 16 KiB of memory and of copying. False when memory was refused: the old size stays.
+    /// Resizes the sketch by one step, which allocates and copies at most 16 KiB. Returns `false` and keeps the size if memory is refused.
     @discardableResult
     package mutating func resize(_ memory: some PolicyMemory) -> Bool {
         kind == .lru || tinyLFU.resize(memory)
     }
 
-    /// Gives all memory back. Must be called before the policy goes; the policy stays usable.
+    /// Frees the sketch. This must be called before the policy is destroyed. The policy remains usable afterwards.
     package mutating func releaseMemory(_ memory: some PolicyMemory) {
         tinyLFU.removeAll(memory)
     }

@@ -1,17 +1,18 @@
-/// Roughly how often each hash was used lately: a count-min sketch of 4-bit counters (Cormode and Muthukrishnan, 2005) that is halved from
-/// time to time (Einziger et al., "TinyLFU: A Highly Efficient Cache Admission Policy", 2017). 16 counters an entry, 8 bytes.
+/// Estimates how often each key was used recently, for `TinyLFU`. It is a count-min sketch (Cormode and Muthukrishnan, 2005) whose 4-bit
+/// counters are halved periodically (Einziger et al., "TinyLFU: A Highly Efficient Cache Admission Policy", 2017).
 ///
-/// All four counters of a hash are in one line: two words for each, one bit picks the word and four the counter in it.
+/// There are 16 counters, or 8 bytes, per entry. A key's four counters share one cache line, in which each of the four rows has two words.
+/// One bit of the hash selects the word, and four more select the counter.
 struct FrequencySketch: ~Copyable {
     private static let wordsPerLine = 8
     private static let linesPerSlice = 64
     private static let resetMask: UInt64 = 0x7777_7777_7777_7777
-    /// Increments per word that lead to a halving; half of them count again afterwards.
+    /// The counters are halved after this many increments per word. The increment count is halved along with them.
     private static let incrementsPerWord = 10
 
     private var table = LineTable()
     private var increments = 0
-    /// Lines at and above are still to be halved, up to `halvingEnd`.
+    /// The lines in `halvingNext..<halvingEnd` have yet to be halved.
     private var halvingNext = 0
     private var halvingEnd = 0
 
@@ -19,10 +20,10 @@ struct FrequencySketch: ~Copyable {
 
     var bytes: Int { table.bytes }
     var pieces: Int { table.wholePieces }
-    /// Without memory every frequency is 0.
+    /// Whether the sketch has no memory. Every frequency is 0 then.
     var isEmpty: Bool { table.lines == 0 }
 
-    /// 0...15; never less than the uses since the last halvings, up to 15. O(1), one cache line.
+    /// Returns an estimate in `0...15`, which saturates but never undercounts the uses since the last halving. It reads one cache line.
     @inline(__always)
     func frequency(_ hash: UInt32) -> Int {
         guard !isEmpty else { return 0 }
@@ -36,7 +37,7 @@ struct FrequencySketch: ~Copyable {
         return Int(truncatingIfNeeded: lowest)
     }
 
-    /// Counts uses, 1...3 of them. O(1); halves one more slice while a halving is under way.
+    /// Adds one to three uses in O(1). If a halving is in progress, this also halves the next slice.
     @inline(__always)
     mutating func add(_ uses: UInt64, to hash: UInt32) {
         guard !isEmpty else { return }
@@ -63,7 +64,7 @@ struct FrequencySketch: ~Copyable {
     @inline(__always)
     func isResizeDue(entries: Int) -> Bool { table.isResizeDue(to: Self.lines(entries)) }
 
-    /// One step towards the size for `entries`. False when memory was refused.
+    /// Takes one step towards the right size for `entries`. Returns `false` if memory was refused.
     mutating func resize(entries: Int, _ memory: some PolicyMemory) -> Bool {
         guard table.resize(to: Self.lines(entries), memory) else { return false }
         halvingEnd = min(halvingEnd, table.lines)
@@ -76,12 +77,12 @@ struct FrequencySketch: ~Copyable {
         halvingEnd = 0
     }
 
-    // MARK: Parts
+    // MARK: Helpers
 
     @inline(__always)
     private static func lines(_ entries: Int) -> Int { (entries &+ (wordsPerLine &- 1)) / wordsPerLine }
 
-    /// Bits independent of those that picked the line (the last step of MurmurHash3, Appleby).
+    /// Returns bits that are independent of those that selected the line. This is the finalizer of Appleby's MurmurHash3.
     @inline(__always)
     private static func remix(_ hash: UInt32) -> UInt32 {
         var mixed = (hash ^ hash &>> 16) &* 0x85EB_CA6B
@@ -95,7 +96,8 @@ struct FrequencySketch: ~Copyable {
         return (row &* 2 &+ Int(byte & 1), UInt64(byte &>> 1 & 15) &* 4)
     }
 
-    /// 4 KiB. Until the last slice, hashes of some lines weigh twice as much as those of others: for a 500th of an increment per entry.
+    /// Halves the counters in the next 4 KiB. Until the last slice is done, some keys weigh twice as much as others. That is harmless,
+    /// because a halving takes only one increment for every 500 entries.
     private mutating func halveSlice() {
         let end = min(halvingNext &+ Self.linesPerSlice, halvingEnd)
         while halvingNext < end {

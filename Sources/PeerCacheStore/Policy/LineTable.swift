@@ -1,10 +1,10 @@
-/// A table of 64-byte lines that are found by hash and grow a few at a time: linear hashing (Litwin, "Linear Hashing: A New Tool for File
-/// and Table Addressing", 1980). A new line begins as a copy of the one that its hashes were in before, so nothing is forgotten.
+/// A table of 64-byte lines that backs the frequency sketch and the removal causes. It grows incrementally (Litwin, "Linear Hashing: A New
+/// Tool for File and Table Addressing", 1980). A new line starts as a copy of the line that it splits from, so no data is lost.
 ///
-/// Below 16 KiB it is one piece, reallocated in steps of 512 bytes; from there on it gains and loses whole pieces. So it is never more than
-/// a fraction of a piece above what is wanted, and no step copies more than 16 KiB.
+/// Below 16 KiB the table is one piece, which is reallocated in steps of 512 bytes. Above that, whole pieces are added and removed. So it
+/// exceeds its target size by only a fraction of a piece, and no step copies more than 16 KiB.
 ///
-/// Its words are written atomically: pieces may be pages into which readers without a lock look by mistake.
+/// All words are written atomically, because a piece may be an arena page that a lock-free reader reaches through a stale offset.
 struct LineTable: ~Copyable {
     static let lineBytes = 64
     static let pieceBytes = 16 << 10
@@ -12,11 +12,11 @@ struct LineTable: ~Copyable {
     private static let stepLines = 8
 
     private(set) var lines = 0
-    /// Bytes allocated, the directory included.
+    /// The bytes allocated, including the directory.
     private(set) var bytes = 0
-    /// Of these, how many pieces of 16 KiB.
+    /// The number of whole 16 KiB pieces.
     var wholePieces: Int { lines / Self.pieceLines }
-    /// Twice the largest power of two in `lines`, less 1.
+    /// Twice the largest power of two that does not exceed `lines`, minus 1.
     private var mask: UInt32 = 0
     private var pieces = 0
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?
@@ -26,30 +26,28 @@ struct LineTable: ~Copyable {
 
     deinit { assert(bytes == 0, "the memory was not given back") }
 
-    /// The line of a hash. Only when there are ``lines``.
+    /// Returns the line for a hash. The table must not be empty.
     @inline(__always)
     func line(_ hash: UInt32) -> UnsafeMutableRawPointer {
         let index = hash & mask
         return line(at: Int(index < UInt32(truncatingIfNeeded: lines) ? index : index & (mask >> 1)))
     }
 
-    /// - Parameter index: in 0..<``lines``.
     @inline(__always)
     func line(at index: Int) -> UnsafeMutableRawPointer {
         assert(index < lines)
-        // There is a directory while there are lines.
+        // A table that has lines always has a directory.
         return directory.unsafelyUnwrapped[index / Self.pieceLines] + index % Self.pieceLines * Self.lineBytes
     }
 
-    /// Whether ``resize(to:_:)`` has something to do.
     @inline(__always)
     func isResizeDue(to wanted: Int) -> Bool {
         let rounded = Self.rounded(wanted)
-        // Room to come back: a number of entries that swings about a border must not allocate and free.
+        // Shrink with hysteresis, so that an entry count that hovers around a boundary does not allocate and free repeatedly.
         return rounded > lines || (pieces > 1 && rounded + Self.pieceLines < lines)
     }
 
-    /// One step towards `wanted` lines. False, and nothing has changed, when memory was refused.
+    /// Takes one step towards `wanted` lines. Returns `false`, and changes nothing, if memory was refused.
     mutating func resize(to wanted: Int, _ memory: some PolicyMemory) -> Bool {
         let rounded = Self.rounded(wanted)
         if rounded <= lines {
@@ -65,7 +63,7 @@ struct LineTable: ~Copyable {
         while pieces > 0 { removePiece(memory) }
     }
 
-    /// Above a piece, another one only when three quarters of it are wanted.
+    /// Rounds a line count to a supported size. Beyond the first piece, another is only added once three quarters of it are needed.
     @inline(__always)
     private static func rounded(_ wanted: Int) -> Int {
         wanted <= pieceLines

@@ -1,20 +1,20 @@
-/// What an eviction policy reads and writes of the entries, which the store owns. A handle of 0 is no entry.
+/// Gives an eviction policy access to entries that the store owns. Handle 0 means no entry.
 ///
-/// All calls are made under the lock of the list set. Functions instead of a reference to an entry, so that the store may keep words that
-/// readers without a lock look at as atomics.
+/// All calls are made under the lock that protects the policy. The protocol has accessor methods instead of returning a reference, so that
+/// the store can use atomics for the words that lock-free readers read.
 package protocol PolicyEntries {
-    /// The 32 bits of the key's hash that the entry holds.
+    /// Returns the 32 bits of the key's hash that the entry stores.
     func hash(_ handle: UInt32) -> UInt32
-    /// What the entry is charged with. Must not change while the entry is in a list, but for
-    /// ``EvictionPolicy/replaced(_:costBefore:explicit:_:)``.
+    /// Returns the bytes charged for the entry. If this changes while the entry is in a list, the store must call
+    /// ``EvictionPolicy/replaced(_:costBefore:explicit:era:_:)``.
     func cost(_ handle: UInt32) -> Int
     func newer(_ handle: UInt32) -> UInt32
     func older(_ handle: UInt32) -> UInt32
     func setNewer(_ handle: UInt32, _ other: UInt32)
     func setOlder(_ handle: UInt32, _ other: UInt32)
-    /// The bits of ``PolicyState``; others may be set.
+    /// Returns the entry's state byte, which may contain other bits besides those of ``PolicyState``.
     func state(_ handle: UInt32) -> UInt8
-    /// Replaces the bits under `mask` by those of `bits` and leaves the others as they are.
+    /// Replaces the bits selected by `mask`, and leaves the others unchanged.
     func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8)
     func era(_ handle: UInt32) -> UInt8
     func setEra(_ handle: UInt32, _ era: UInt8)
@@ -22,16 +22,16 @@ package protocol PolicyEntries {
 
 /// The bits of an entry's state byte that belong to the policies.
 package enum PolicyState {
-    /// Which list the entry is in; 0: none.
+    /// The number of the entry's list, or 0 if it is in none.
     package static let queueMask: UInt8 = 0b0000_0011
-    /// Hits since the last turn, 0...3 (``TinyLFU``).
+    /// The number of hits, up to 3, since ``TinyLFU`` last requeued the entry.
     package static let frequencyMask: UInt8 = 0b0000_1100
     package static let frequencyShift: UInt8 = 2
-    /// Came by an explicit write and has not left the window yet: it is not compared then.
+    /// Set while an explicitly written entry is in the window. Such an entry bypasses the admission filter.
     package static let admitted: UInt8 = 0b0100_0000
     package static let all = queueMask | frequencyMask | admitted
 
-    /// The state after a hit under ``PolicyKind/tinyLFU``; nil when it stays as it is. Readers without a lock ask whether it changes.
+    /// Returns the state after a ``PolicyKind/tinyLFU`` hit, or `nil` if it is unchanged, so that a reader need not take the lock.
     @inline(__always)
     package static func afterHit(_ state: UInt8) -> UInt8? {
         state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift)
@@ -54,15 +54,15 @@ extension PolicyEntries {
     }
 }
 
-/// Memory of a policy beside the entries: its sketch. The caller counts it.
+/// Allocates the memory that a policy needs for its sketch. The conforming type is responsible for charging it to a budget.
 package protocol PolicyMemory {
-    /// Memory for lines, aligned to 64 bytes, whatever it contains; nil when there is none left. Asked for 512 to 16,384 bytes.
+    /// Allocates 512 to 16,384 uninitialized bytes for lines, aligned to 64 bytes. Returns `nil` if no memory is left.
     func allocateLines(bytes: Int) -> UnsafeMutableRawPointer?
-    /// Takes back what ``allocateLines(bytes:)`` gave for the same number of bytes.
+    /// Frees memory from ``allocateLines(bytes:)``. The size must be the same.
     func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int)
-    /// Memory for a directory: 8 bytes, rounded up to a power of two, for each 16 KiB of lines.
+    /// Allocates a directory, which takes 8 bytes for every 16 KiB of lines, rounded up to a power of two.
     func allocate(bytes: Int) -> UnsafeMutableRawPointer?
-    /// Takes back what ``allocate(bytes:)`` gave for the same number of bytes.
+    /// Frees memory from ``allocate(bytes:)``. The size must be the same.
     func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int)
 }
 

@@ -1,8 +1,8 @@
-/// A list through the entries, which remember it by its queue number, with the sum of their costs. All O(1).
+/// An intrusive doubly linked list of entries in eviction order, which also tracks their total cost. All operations take O(1).
 package struct PolicyList {
-    /// What the entries carry: 1...3, and 0 for tombstones.
+    /// The number that entries store to identify their list. It is in `1...3`, or 0 for the list of tombstones.
     let queue: UInt8
-    /// Newest and oldest, 0 when empty.
+    /// The front is the newest entry and the back is the oldest. Both are 0 if the list is empty.
     private(set) var front: UInt32 = 0
     private(set) var back: UInt32 = 0
     private(set) var count = 0
@@ -19,7 +19,7 @@ package struct PolicyList {
         cost &+= entries.cost(handle)
     }
 
-    /// As the next to go.
+    /// Adds an entry at the back, where it is the next to be evicted.
     mutating func pushBack(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard back != 0 else { return pushFront(handle, entries) }
         entries.setQueue(handle, queue)
@@ -48,16 +48,15 @@ package struct PolicyList {
         link(handle, entries)
     }
 
-    /// The oldest but `spared`; 0 when there is none.
+    /// Returns the oldest entry other than `spared`, or 0 if there is none.
     @inline(__always)
     func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 {
         back == spared && back != 0 ? entries.newer(back) : back
     }
 
-    /// The cost of an entry in the list has changed by `difference`.
     mutating func costChanged(by difference: Int) { cost &+= difference }
 
-    /// An entry was copied to `handle`: tell its neighbours.
+    /// Updates the neighbours' links after an entry has been relocated to `handle`.
     mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
         let (newer, older) = (entries.newer(handle), entries.older(handle))
         if newer != 0 { entries.setOlder(newer, handle) } else { front = handle }

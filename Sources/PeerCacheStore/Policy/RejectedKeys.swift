@@ -18,7 +18,7 @@ struct RejectedKeys {
         words[word] = words[word] & ~(0xFFFF &<< shift) | record &<< shift
     }
 
-    /// The eras since the key's last use, or nil if there is no record of it. One in 1,000 other keys matches a record by accident.
+    /// Returns the number of eras since the key's last use, or `nil` if it has no record. One in 1,000 other keys matches by accident.
     func age(_ hash: UInt32, era: UInt8) -> UInt8? {
         let (word, shift, tag) = Self.place(hash), record = words[word] &>> shift & 0xFFFF
         return record &>> Self.eraBits == tag ? (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask : nil

@@ -1,23 +1,22 @@
-/// W-TinyLFU (Einziger et al., "TinyLFU", ACM TOS 2017) with queues that a hit does not move, as in S3-FIFO (Yang et al., "FIFO Queues are
-/// All You Need for Cache Eviction", SOSP 2023): new entries pass a window; one that leaves it must have been used more often than the
-/// oldest of main that was not used since its last turn. How large the window is follows the hits (``WindowClimber``). While the
-/// working set changes (``WorkingSetShift``), entries of main that were not used since their last turn are evicted without a comparison.
+/// The W-TinyLFU eviction policy (Einziger et al., "TinyLFU", ACM TOS 2017). Hits do not reorder its queues, as in S3-FIFO (Yang et al.,
+/// "FIFO Queues are All You Need for Cache Eviction", SOSP 2023). Instead, a used entry is requeued when it reaches the back.
 ///
-/// The store has no fixed capacity per list set, so it is taken to be what the lists held when memory last ran out.
+/// New entries start in a window, whose size adapts to the hit ratio (``WindowClimber``). To enter the main queue, an entry must have been
+/// used more often than that queue's oldest idle entry. While the working set changes (``WorkingSetShift``), idle entries are evicted
+/// without this comparison. There is no fixed capacity, so the policy assumes the total cost at which memory last ran out.
 struct TinyLFU: ~Copyable {
-    /// Entries looked at for one victim; then they are compared, used or not.
+    /// The maximum number of entries examined to find a victim. After that, the candidates are compared even if they were used recently.
     static let looksMax = 256
 
     private(set) var window = PolicyList(queue: 1)
     private(set) var main = PolicyList(queue: 2)
     private(set) var climber = WindowClimber()
-    /// What the lists may hold together, by the latest evidence.
+    /// The current estimate of the total cost that the two queues can hold.
     private(set) var capacity = 0
     private var sketch = FrequencySketch()
     private var rejected = RejectedKeys()
     private var shift = WorkingSetShift()
-    /// The sketch has room for these from the start. One that grows while it counts carries the counts of each line into all that split
-    /// off.
+    /// The sketch is sized for this many entries from the start, because growing it later copies each line's counts to unrelated keys.
     private var entriesExpected: Int
 
     init(entriesExpected: Int) { self.entriesExpected = entriesExpected }
@@ -26,10 +25,9 @@ struct TinyLFU: ~Copyable {
     var pieces: Int { sketch.pieces }
     var count: Int { window.count &+ main.count }
     var cost: Int { window.cost &+ main.cost }
-    /// The next of main, or of the window.
     var oldest: UInt32 { main.back != 0 ? main.back : window.back }
 
-    /// Costs are below 2^45: exact in a Double.
+    /// Costs are below 2^45, so they are exact in a `Double`.
     private var windowCostMax: Int { Int(Double(capacity) * climber.share) }
 
     // MARK: Events
@@ -42,7 +40,7 @@ struct TinyLFU: ~Copyable {
         window.pushFront(handle, entries)
         capacity = max(capacity, cost)
         climber.missed(entries: count)
-        // Two at most: until memory runs out main grows with each insert.
+        // Until memory is full, the main queue grows with every insert. Move at most two entries, to bound the work.
         for _ in 0..<2 where window.cost > windowCostMax && window.back != handle && hasRoom(for: window.back, entries) {
             moveToMain(window.back, entries)
         }
@@ -60,7 +58,7 @@ struct TinyLFU: ~Copyable {
         shift.rejectedKeyReturned(age: age, idleSince: entries.era(main.back), era: era)
     }
 
-    /// Only hits that change the entry count, as readers tell of no others.
+    /// Records a hit. Hits on a saturated entry are ignored, because lock-free readers do not report them.
     @inline(__always)
     mutating func hit(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard let state = PolicyState.afterHit(entries.state(handle)) else { return }
@@ -99,8 +97,8 @@ struct TinyLFU: ~Copyable {
 
     // MARK: Eviction
 
-    /// The entry to drop; 0 when there is none but `spared`. O(256).
-    /// - Parameter incoming: cost of the entry that needs the room, 0 when there is none.
+    /// Returns the entry to evict, or 0 if there is none but `spared`. It examines at most 256 entries.
+    /// - Parameter incoming: The cost of the entry that needs the room, or 0 if there is none.
     mutating func victim(incoming: Int, sparing spared: UInt32, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         capacity = min(capacity, cost &+ incoming)
         let windowMax = windowCostMax
@@ -128,7 +126,7 @@ struct TinyLFU: ~Copyable {
                 continue
             }
             if !isLast, other != 0, turn(other, era: era, entries) { continue }
-            // Who lost against a candidate, or gives way to a larger window, is compared once more, with the next of main.
+            // An entry that lost to a candidate, or is displaced by a growing window, is compared again with the main queue's next entry.
             guard other != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(other) <= windowMax else {
                 return other
             }
@@ -137,7 +135,7 @@ struct TinyLFU: ~Copyable {
         }
     }
 
-    /// Puts an entry that was used since its last turn to the front again.
+    /// Gives an entry a second chance if it was used since it was last queued. Returns whether it was moved to the front.
     @inline(__always)
     private mutating func turn(_ handle: UInt32, era: UInt8, _ entries: some PolicyEntries) -> Bool {
         let frequency = entries.frequency(handle)
@@ -149,7 +147,7 @@ struct TinyLFU: ~Copyable {
         return true
     }
 
-    /// Explicit writes need not compete: there may be no loader that could bring them back.
+    /// Applies the admission filter. Explicit writes always pass, because there may be no loader that could restore them.
     private func isAdmitted(_ candidate: UInt32, insteadOf other: UInt32, _ entries: some PolicyEntries) -> Bool {
         entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(other, entries)
     }
@@ -170,7 +168,7 @@ struct TinyLFU: ~Copyable {
 
     // MARK: Memory
 
-    /// No more entries are expected than there are.
+    /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
     mutating func expectNothing() { entriesExpected = 0 }
 
     @inline(__always)

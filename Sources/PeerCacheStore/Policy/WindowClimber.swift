@@ -1,19 +1,19 @@
-/// Finds the window's share by hill climbing: as long as the hit ratio rises it goes on, else it turns round; each step is smaller
-/// than the last, until the ratio jumps (Einziger et al., "Adaptive Software Cache Management", Middleware 2018).
+/// Tunes the window size of `TinyLFU` by hill climbing (Einziger et al., "Adaptive Software Cache Management", Middleware 2018). It keeps
+/// its direction while the hit ratio rises, and reverses otherwise. The step size decays until the hit ratio jumps.
 struct WindowClimber {
     static let shareMin = 0.01
     static let shareMax = 0.8
     private static let stepMax = 0.0625
     private static let stepDecay = 0.98
-    /// Of a step that turns round.
+    /// The additional decay when the direction reverses.
     private static let turnDecay = 0.7
-    /// A change of the hit ratio that shows other traffic.
+    /// A change in the hit ratio of this size indicates a new workload.
     private static let jump = 0.05
     private static let requestsPerEntry = 10
-    /// A period has requests for as many entries at least: the ratio of fewer is chance, and each jump of it starts the search again.
+    /// A period is sized for at least this many entries. Shorter periods are so noisy that the search would keep restarting.
     private static let entriesMin = 400
 
-    /// The window's share of the cost.
+    /// The window's fraction of the total capacity.
     private(set) var share = 0.08
     private var step = Self.stepMax
     private var hits = 0
@@ -37,7 +37,7 @@ struct WindowClimber {
         if hits &+ misses >= max(Self.entriesMin, entries) &* Self.requestsPerEntry { climb() }
     }
 
-    /// Ends a period: sets the new share.
+    /// Ends a measurement period and adjusts the window's share.
     private mutating func climb() {
         let ratio = Double(hits) / Double(hits &+ misses)
         let change = ratio - (lastRatio ?? ratio)
