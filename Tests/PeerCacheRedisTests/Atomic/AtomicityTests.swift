@@ -5,7 +5,7 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// Clients at three peers compete for the same keys.
+/// Tests that transactions, scripts and multi-key commands are atomic when clients on different peers compete for the same keys.
 @Suite(.serialized) struct AtomicityTests {
     private func number(_ reply: Reply) -> Int {
         switch reply {
@@ -28,7 +28,7 @@ import Testing
         }
     }
 
-    @Test func watchNoticesAKeyThatWasCreatedAndDeleted() async throws {
+    @Test func watchDetectsKeyThatWasCreatedAndDeleted() async throws {
         try await withPorts(3) { _, ports in
             try await withClients(3, of: ports) { index, client in
                 try await client.check(["WATCH k\(index)": "+OK|", "SET k\(index) 1": "+OK|", "DEL k\(index)": ":1|"])
@@ -99,7 +99,7 @@ import Testing
         }
     }
 
-    @Test func refusedCommandsWriteNothing() async throws {
+    @Test func rejectedCommandsWriteNothing() async throws {
         try await withPorts(1) { _, ports in
             try await withClients(1, of: ports) { _, client async throws in
                 #expect(try await client.ask("MSET a 1 \(String(repeating: "k", count: 1025)) 1").isError)
@@ -109,7 +109,7 @@ import Testing
         }
     }
 
-    @Test func transactionsSpanDatabasesAndLargeValues() async throws {
+    @Test func transactionsSupportMultipleDatabasesAndLargeValues() async throws {
         let large = String(repeating: "v", count: 300_000), keys = (0..<2500).map { "k\($0)" }
         try await withPorts(2) { _, ports in
             try await withClients(1, of: ports) { _, client in
@@ -125,7 +125,7 @@ import Testing
     }
 
     #if Lua
-    @Test func watchProtectsAScript() async throws {
+    @Test func watchPreventsLostUpdatesByScripts() async throws {
         try await withPorts(3) { _, ports in
             try await withClients(6, of: ports) { _, client in
                 var successes = 0

@@ -4,14 +4,14 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// A command's timeout is not renewed, however many steps the command needs.
+/// Tests that a command's timeout is never restarted, no matter how many steps the command needs.
 @Suite struct CommandDeadlineTests {
     private let store = MemoryStore(isOwner: false)
     private let server: RedisServer
 
     init() { server = RedisServer(databases: [.init(name: "0", store: store)], password: nil) }
 
-    /// Checks that the last lock request ends two seconds after `start`, or gets only the time for one attempt.
+    /// Checks that the deadline of the last lock request is at most two seconds after `start`, or allows only a single attempt.
     private func expectLastRequest(keyCount: Int64, sharesTimeoutFrom start: Int64) throws {
         let request = try #require(store.lockRequests.withLock { $0.last })
         #expect(request.deadline <= max(start + 2_000_000_000, request.time + 250_000_000) + keyCount * 500_000)
@@ -27,7 +27,7 @@ import Testing
         try expectLastRequest(keyCount: 3, sharesTimeoutFrom: requests[0].time + 20_000_000)
     }
 
-    @Test func undeclaredKeysExtendTheDeadlineOfTheLocks() async throws {
+    @Test func undeclaredKeysExtendLockDeadline() async throws {
         let keys = (0..<102).map { DatabaseKey(Array("\($0)".utf8), in: 0) }, start = ClusterClock.monotonicNanoseconds
         #expect(await !AtomicRunner.run(script(using: keys), on: server).isError)
         #expect(try #require(store.lockRequests.withLock { $0.last }).deadline >= start + 2_000_000_000 + 100 * 20_000_000)
@@ -43,18 +43,18 @@ import Testing
             })
     }
 
-    @Test func scriptGivesUpOnUndeclaredKeysAtItsDeadline() async throws {
+    @Test func scriptWithUndeclaredKeysFailsAtDeadline() async throws {
         let keys = (["contended"] + (0..<200).map(String.init)).map { DatabaseKey(Array($0.utf8), in: 0) }
         #expect(await AtomicRunner.run(script(using: keys), on: server).isError)
         #expect(store.lockRequests.withLock { $0.count } <= 68, "each run takes 50 ms and adds only 20.5 ms to the two seconds")
     }
 
-    @Test func validationOfReadsSpendsTheTimeout() async throws {
+    @Test func readValidationCountsTowardsLockTimeout() async throws {
         try await withMemoryPort(server) { try await $0.expect("EXISTS contended other", .integer(0)) }
         try expectLastRequest(keyCount: 2, sharesTimeoutFrom: try #require(store.conflicts.withLock { $0.first }))
     }
 
-    @Test func queuedChangeSpendsItsTimeoutWhileItWaits() async throws {
+    @Test func queueWaitCountsTowardsChangeTimeout() async throws {
         let queue = ChangeQueue()
         @Sendable func change() async throws { _ = try await queue.change(Array("slow".utf8), in: store, ServerLimits()) { _ in [.ok] } }
         try await eventually("a change starts long after its timeout began") {

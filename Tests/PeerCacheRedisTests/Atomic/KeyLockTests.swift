@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
-/// Locks whose holder stalls or disappears. There are enough keys for both peers to own some.
+/// Tests key locks whose holder stalls or crashes. The tests use enough keys that both peers own some of them.
 @Suite(.serialized) struct KeyLockTests {
     private let names = (0..<24).map { "k\($0)" }
     private var keys: [[UInt8]] { names.map { Array($0.utf8) } }
@@ -31,7 +31,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["SET k0 1", "INCR k0", "SETNX k0 1"]) func writeAtTheOwnerGivesUpOnALock(command: String) async throws {
+    @Test(arguments: ["SET k0 1", "INCR k0", "SETNX k0 1"]) func writeOnOwnerTimesOutWhileKeyIsLocked(command: String) async throws {
         try await withPorts(1) { peers, ports in
             try await RespClient.connected(to: ports[0].address) { client in
                 try await client.expect("SET k0 5", .ok)
@@ -44,8 +44,9 @@ import Testing
         }
     }
 
-    /// The first change times out alone. The others then run together, and the second one times out while the third still has time.
-    @Test func queuedChangeOutlastsTheDeadlineOfAnEarlierOne() async throws {
+    /// The first change times out on its own. The other two then run as one batch, in which the second times out while the third still has
+    /// time left.
+    @Test func queuedChangeIsRetriedAfterEarlierChangeTimesOut() async throws {
         try await eventually("the last change succeeds", seconds: 60) {
             var isApplied = false
             try await withPorts(1) { peers, _ in
@@ -68,10 +69,10 @@ import Testing
         try await withPorts(2, configure: { $0.requestTimeout = .seconds(20) }) { peers, ports in
             let stalled = try await lock(on: peers[0], within: .seconds(1))
             try await RespClient.connected(to: ports[1].address) { client in
-                // Each read waits until the lease has ended.
+                // Each read waits until the lock's lease has expired.
                 for name in names { try await client.expect("GET \(name)", .null) }
                 for name in names.dropFirst() { try await client.expect("SET \(name) later", .ok) }
-                // An equal value is a conflict too, as when two clients increment the same counter.
+                // Writing an equal value is also a conflict, for example when two clients increment the same counter.
                 for key in keys.dropFirst() {
                     let equal = ByteCache.Change.store(ByteBuffer(string: "later"), ttl: nil)
                     await #expect(throws: PeerCacheError.self) { try await stalled.write(equal, to: key) }
@@ -88,7 +89,7 @@ import Testing
         }
     }
 
-    @Test func locksEndWithTheConnectionOfTheirHolder() async throws {
+    @Test func locksAreReleasedWhenHolderDisconnects() async throws {
         try await withPorts(2) { peers, _ in
             _ = try await lock(on: peers[0], within: .seconds(50))
             peers[0].kill()
@@ -106,7 +107,7 @@ import Testing
                 let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
                 connection.post(cache.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
-            // The request locks the first key and waits for the second. It reaches the others only after their unlock.
+            // The request locks the first key and waits for the second. It reaches the remaining keys only after they have been unlocked.
             let queue = owner.updateQueue, deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
             let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
             #expect(await queue.acquire(owned[1].bytes, blocker))

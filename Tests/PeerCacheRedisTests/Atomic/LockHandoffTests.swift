@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
-/// Transactions during graceful stops and joins. There are enough keys for each membership change to move some.
+/// Tests transactions during graceful stops and joins. The tests use enough keys that every membership change moves some of them.
 @Suite(.serialized) struct LockHandoffTests {
     enum Change: CaseIterable { case stop, join }
 
@@ -17,7 +17,7 @@ import Testing
 
     private func bePatient(_ configuration: inout CachePeerConfiguration) { configuration.requestTimeout = .seconds(20) }
 
-    /// Stops the last peer or adds another one, and returns when the first peer has the new placement.
+    /// Stops the last peer or adds a new one, and runs `body` once the first peer has the new placement.
     private func perform(_ change: Change, _ peers: [CachePeer], _ options: CacheOptions, then body: () async throws -> Void) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
@@ -45,7 +45,7 @@ import Testing
                 group.addTask { @Sendable in
                     try await perform(change, peers, options) { try await eventually("all keys are read") { hasRead.withLock { $0 } } }
                 }
-                // The pauses give the keys time to move, and the readers time to see them unwritten. The result does not depend on them.
+                // The pauses let the keys move and give readers a chance to see them unwritten. Correct code passes regardless of timing.
                 try await Task.sleep(for: .seconds(1))
                 group.addTask { @Sendable in
                     defer { hasRead.withLock { $0 = true } }
@@ -58,7 +58,7 @@ import Testing
         }
     }
 
-    /// Each case disables one of the two timeouts. The lease outlasts the wait for the join.
+    /// Each case disables one of the two timeouts. The locks' lease is longer than the time that the test waits for the join.
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: bePatient) { peers, ports in
             for peer in peers {

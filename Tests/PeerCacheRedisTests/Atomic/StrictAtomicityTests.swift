@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
-/// Commands on strict caches, whose keys are locked at their voters.
+/// Tests the atomicity of commands on strict caches, whose keys are locked on their voters.
 @Suite(.serialized) struct StrictAtomicityTests {
     @Test func plainWritesCannotLandInsideATransaction() async throws {
         try await withPorts(3, options: .strict) { _, ports in
@@ -15,7 +15,7 @@ import Testing
             try await withClients(3, of: ports) { index, client in
                 guard index == 0 else {
                     defer { writers.withLock { $0 -= 1 } }
-                    // If a transaction overwrites a value without having read it, the next read finds neither value.
+                    // If the read does not return the written value, a transaction must have read that value before overwriting it.
                     for round in 0..<40 {
                         try await client.expect("SET a\(index) \(round)", .ok)
                         let value = try await client.ask("GET a\(index)")
@@ -50,7 +50,7 @@ import Testing
         }
     }
 
-    @Test func changesAreRefusedBeforeAnythingIsWritten() async throws {
+    @Test func unsupportedMutationsAreRejectedWithoutWriting() async throws {
         try await withPorts(3, options: .strict) { _, ports in
             try await withClients(1, of: ports) { _, client async throws in
                 try await client.expect("MSET a 1 b 1", .ok)
@@ -67,7 +67,7 @@ import Testing
     @Test func commandsWorkWhileOnePeerIsUnreachable() async throws {
         let keys = (0..<12).map { "k\($0)" }
         try await withPorts(3, options: .strict) { peers, ports in
-            // The second peer still reaches the third, so it stays a member and keeps its keys.
+            // The second peer can still reach the third, so the third remains a member and keeps its keys.
             peers[0].cutOff(from: [try #require(peers[2].address)])
             peers[2].cutOff(from: [try #require(peers[0].address)])
             try await withClients(1, of: ports) { _, client in
@@ -88,7 +88,7 @@ import Testing
                     try await ByteCache(peers[0], "zero").waitToRead([key, key])
                     #expect(isReleased.withLock { $0 })
                 }
-                // The pause gives the read time to return too early.
+                // The pause gives a faulty read the chance to return too early.
                 try await Task.sleep(for: .milliseconds(200))
                 isReleased.withLock { $0 = true }
                 for queue in queues { queue.end(key, lock.token) }
@@ -97,7 +97,7 @@ import Testing
         }
     }
 
-    @Test func severalPlainStepsMayUseOneKey() async throws {
+    @Test func multipleReadsAndPlainWritesMayUseSameKey() async throws {
         try await withPorts(3, options: .strict) { _, ports in
             try await withClients(1, of: ports) { _, client async throws in
                 #expect(try await client.transaction("SET k 1", "GET k") == .list([.ok, .string("1")]))
@@ -108,7 +108,7 @@ import Testing
         }
     }
 
-    @Test func severalKeysAreReadOnlyUnderTheirLocks() async throws {
+    @Test func mgetPerformsNoUnlockedReads() async throws {
         let store = MemoryStore(isOwner: false, isStrict: true)
         try await withMemoryPort(RedisServer(databases: [.init(name: "0", store: store)], password: nil)) { client in
             try await client.expect("SET a 1", .ok)
@@ -118,7 +118,7 @@ import Testing
         #expect(unlockedReads == 0)
     }
 
-    @Test func readOfSeveralKeysCountsHitsAndMisses() async throws {
+    @Test func mgetCountsHitsAndMisses() async throws {
         try await withPorts(3, options: .strict) { peers, ports in
             try await withClients(1, of: ports) { _, client in
                 try await client.expect("SET a 1", .ok)

@@ -4,14 +4,14 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// Commands and their replies, one conversation each: what Redis 7.2 answers, unless a comment says otherwise.
+/// Tests commands by checking their exact replies. The expected replies are those of Redis 7.2 unless a comment says otherwise.
 @Suite struct CommandTests {
     private func check(_ steps: KeyValuePairs<String, String>, _ conversation: Conversation? = nil) throws {
         let conversation = try conversation ?? Conversation()
         for (command, reply) in steps { #expect(try conversation.ask(command) == reply, "\(command)") }
     }
 
-    @Test func strings() throws {
+    @Test func stringCommandsMatchRedis() throws {
         try check([
             "GET k": "$-1|", "SET k v": "+OK|", "get k": "$1|v|", "SET k w NX": "$-1|", "SET k w XX": "+OK|", "SET m w XX": "$-1|",
             "SET k x GET": "$1|w|", "SET k y NX GET": "$1|x|", "SET k y EX": "-ERR syntax error|", "SET k y FOO": "-ERR syntax error|",
@@ -24,7 +24,7 @@ import Testing
         ])
     }
 
-    @Test func numbers() throws {
+    @Test func integerCommandsMatchRedis() throws {
         try check([
             "INCR n": ":1|", "INCRBY n 41": ":42|", "DECR n": ":41|", "DECRBY n 50": ":-9|", "GET n": "$2|-9|", "SET n 07": "+OK|",
             "INCR n": "-ERR value is not an integer or out of range|", "SET n 9223372036854775807": "+OK|",
@@ -32,7 +32,7 @@ import Testing
         ])
     }
 
-    @Test func lives() throws {
+    @Test func expiryCommandsMatchRedis() throws {
         try check([
             "TTL k": ":-2|", "SET k v": "+OK|", "TTL k": ":-1|", "EXPIRE k 100": ":1|", "TTL k": ":100|", "PTTL k": ":100000|",
             "EXPIRE k 50 NX": ":0|", "EXPIRE k 50 GT": ":0|", "EXPIRE k 50 LT": ":1|", "EXPIRE k 60 XX": ":1|", "INCR c": ":1|",
@@ -49,7 +49,7 @@ import Testing
         ])
     }
 
-    @Test func keys() async throws {
+    @Test func existsDelAndTypeMatchRedis() async throws {
         try await withMemoryPort { client in
             try await client.check([
                 "MSET a 1 b 2": "+OK|", "EXISTS a b a x": ":3|", "DEL a a x": ":1|", "UNLINK b": ":1|", "TYPE b": "+none|",
@@ -59,14 +59,14 @@ import Testing
         }
     }
 
-    /// Also when nothing was there: a load that is under way must not bring back an older value.
-    @Test func removingAlwaysCounts() {
+    /// The removal must be recorded so that a load in progress cannot bring back an older value.
+    @Test func deletingMissingKeyStillWritesRemoval() {
         var state = KeyState(nil)
         #expect(KeyOperation.remove.run(&state) == .integer(0))
         guard case .remove = state.change else { Issue.record("it leaves no trace: \(state.change)"); return }
     }
 
-    @Test func parts() throws {
+    @Test func getrangeAndSetrangeMatchRedis() throws {
         try check([
             "SET k HelloWorld": "+OK|", "GETRANGE k 0 4": "$5|Hello|", "GETRANGE k -5 -1": "$5|World|", "GETRANGE k 5 100": "$5|World|",
             "GETRANGE k 4 2": "$0||", "GETRANGE k 0 -100": "$0||", "GETRANGE k -100 1": "$2|He|", "SUBSTR k 0 0": "$1|H|",
@@ -77,7 +77,7 @@ import Testing
         ])
     }
 
-    @Test func decimals() throws {
+    @Test func floatIncrementsMatchRedis() throws {
         try check([
             "INCRBYFLOAT f 10.5": "$4|10.5|", "INCRBYFLOAT f 0.1": "$4|10.6|", "INCRBYFLOAT f -5": "$3|5.6|", "SET f 5.0e3": "+OK|",
             "INCRBYFLOAT f 2.0e2": "$4|5200|", "INCRBYFLOAT f x": "-ERR value is not a valid float|",
@@ -88,18 +88,18 @@ import Testing
         ])
     }
 
-    @Test func whatATransactionChoseIsForgottenWithIt() throws {
+    @Test func discardRevertsQueuedSelect() throws {
         try check(["MULTI": "+OK|", "SELECT 1": "+QUEUED|", "DISCARD": "+OK|", "SET k v": "+OK|", "SELECT 0": "+OK|", "GET k": "$1|v|"])
     }
 
-    @Test func keysOfCommands() throws {
+    @Test func commandGetkeysReturnsKeyArguments() throws {
         try check([
             "COMMAND GETKEYS GET k": "*1|$1|k|", "COMMAND GETKEYS GET": "-ERR Invalid number of arguments specified for command|",
             "COMMAND GETKEYS PING": "-ERR The command has no key arguments|",
         ])
     }
 
-    @Test func hashes() throws {
+    @Test func hashCommandsMatchRedis() throws {
         try check([
             "HSET h a 1 b 2": ":2|", "HSET h a 3 c 4": ":1|", "HMSET h d 5": "+OK|", "HGET h a": "$1|3|", "HGET h x": "$-1|",
             "HMGET h a x d": "*3|$1|3|$-1|$1|5|", "HMGET h a x x x x x x x d": "*9|$1|3|$-1|$-1|$-1|$-1|$-1|$-1|$-1|$1|5|", "HLEN h": ":4|",
@@ -120,7 +120,7 @@ import Testing
         ])
     }
 
-    @Test func lists() throws {
+    @Test func listCommandsMatchRedis() throws {
         try check([
             "RPUSH l a b": ":2|", "LPUSH l c d": ":4|", "LRANGE l 0 -1": "*4|$1|d|$1|c|$1|a|$1|b|", "LRANGE l -2 9": "*2|$1|a|$1|b|",
             "LRANGE l 2 1": "*0|", "LRANGE x 0 1": "*0|", "LRANGE l a 1": "-ERR value is not an integer or out of range|", "LLEN l": ":4|",
@@ -135,7 +135,7 @@ import Testing
         ])
     }
 
-    @Test func sets() throws {
+    @Test func setAndSortedSetCommandsMatchRedis() throws {
         try check([
             "SADD s a b a": ":2|", "SADD s b c": ":1|", "SCARD s": ":3|", "SISMEMBER s a": ":1|", "SRANDMEMBER x": "$-1|",
             "SRANDMEMBER x -9": "*0|", "SISMEMBER s x": ":0|",
@@ -170,7 +170,7 @@ import Testing
         ])
     }
 
-    @Test func connection() throws {
+    @Test func connectionCommandsMatchRedis() throws {
         try check([
             "PING": "+PONG|", "PING a": "$1|a|", "ECHO a": "$1|a|", "SELECT 1": "+OK|", "SET k v": "+OK|", "SELECT 0": "+OK|",
             "EXISTS k": ":0|",
@@ -184,7 +184,7 @@ import Testing
         ])
     }
 
-    @Test func password() throws {
+    @Test func commandsRequireAuthenticationWhenPasswordIsSet() throws {
         let conversation = try Conversation(password: "sesame")
         try check(
             [
@@ -197,13 +197,13 @@ import Testing
         let other = try Conversation(password: "sesame")
         #expect(try other.ask("HELLO 3").hasPrefix("-NOAUTH HELLO must be called"))
         #expect(try other.ask("HELLO 3 AUTH default sesame").hasPrefix("%7|"))
-        // A stranger may send little.
+        // An unauthenticated client may only send small commands.
         let stranger = try Conversation(password: "sesame")
         #expect(try stranger.send("*11\r\n") == "-ERR Protocol error: unauthenticated multibulk length\r\n")
         #expect(!stranger.isOpen)
     }
 
-    @Test func refusals() throws {
+    @Test func unsupportedCommandsAndHTTPRequestsAreRejected() throws {
         try check([
             "XADD s a": "-NOTSUPPORTED PeerCache has no streams|",
             "MIGRATE a 1 k 0 1": "-NOTSUPPORTED PeerCache has no form of values to move them by|",
@@ -220,7 +220,7 @@ import Testing
         #expect(!other.isOpen)
     }
 
-    @Test func scripts() throws {
+    @Test func knownScriptRunsThroughEvalAndEvalsha() throws {
         let conversation = try Conversation()
         let release = "if redis.call('get', KEYS[1]) == ARGV[1]\nthen return redis.call('del', KEYS[1]) else return 0 end"
         #expect(try conversation.ask("SET lock me") == "+OK|")
@@ -231,8 +231,8 @@ import Testing
         #expect(try conversation.ask("EXISTS lock") == ":0|")
     }
 
-    /// Too long a value: an error, the old value goes, and the connection stays.
-    @Test func tooLong() throws {
+    /// An oversized value returns an error and removes the old value. The connection stays open.
+    @Test func oversizedArgumentsAreRejectedWithoutDisconnecting() throws {
         var limits = ServerLimits()
         (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
         let conversation = try Conversation(limits: limits), long = String(repeating: "v", count: 64 << 10 + 1)
@@ -249,8 +249,8 @@ import Testing
         #expect(try conversation.ask("PING") == "+PONG|")
     }
 
-    /// An element too many: a list, a set and a sorted set stay as they were.
-    @Test func fullCollections() throws {
+    /// A list, set or sorted set is left unchanged when a new element would exceed the size limit, whereas a hash is removed.
+    @Test func oversizedWriteKeepsListsAndSetsButRemovesHashes() throws {
         var limits = ServerLimits()
         (limits.valueBytesMax, limits.valueLimit) = (64 << 10, "the limit is 65536")
         let conversation = try Conversation(limits: limits), one = String(repeating: "a", count: 40_000), other = "b" + one
@@ -258,7 +258,7 @@ import Testing
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
             #expect(refusal.hasPrefix("-ERR the value would have 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
-            // Its elements would be read in a task, for which this conversation does not wait.
+            // Check with `TTL`, because a large collection is read in a task, which `Conversation` does not wait for.
             #expect(try conversation.ask(life) == ":-1|")
         }
         #expect(try conversation.ask(["HSET", "h", "a", one]) == ":1|")
@@ -266,20 +266,20 @@ import Testing
         #expect(try conversation.ask("EXISTS h") == ":0|")
     }
 
-    @Test func membersThatAreThereAreNotWrittenAgain() throws {
+    @Test func saddOfExistingMembersDoesNotWrite() throws {
         let store = MemoryStore(), conversation = try Conversation(RedisServer(databases: [.init(name: "0", store: store)], password: nil))
         try check(["SADD s a b": ":2|", "SADD s b a": ":0|"], conversation)
         #expect(store.writeCount == 1)
     }
 
-    /// Each of them is found without going through all.
-    @Test(.timeLimit(.minutes(1))) func manyScoresThatStay() throws {
+    /// Each member must be found through the index, because a linear search would exceed the time limit.
+    @Test(.timeLimit(.minutes(1))) func zaddOfManyUnchangedMembersIsFast() throws {
         let conversation = try Conversation(), members = (0..<30_000).flatMap { ["1", "m\($0)"] }
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":30000|")
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":0|")
     }
 
-    @Test func tableIsComplete() throws {
+    @Test func commandTableIsConsistent() throws {
         let commands = CommandTable.all.commands
         #expect(commands.count < 200)
         for command in commands {
@@ -294,7 +294,7 @@ import Testing
         #expect(try conversation.ask("COMMAND GETKEYS MSET a 1 b 2") == "*2|$1|a|$1|b|")
         #expect(try conversation.ask("COMMAND DOCS get").hasPrefix("*2|$3|get|*4|$7|summary|"))
     }
-    @Test func usersPageHasAllCommands() throws {
+    @Test func manualListsAllCommands() throws {
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..").standardized
         let file = root.appendingPathComponent("Sources/PeerCache/Documentation.docc/RedisCommands.md")
         let page = try String(contentsOf: file, encoding: .utf8)

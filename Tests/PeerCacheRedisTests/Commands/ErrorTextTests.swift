@@ -1,5 +1,6 @@
 import Testing
 
+/// Tests the error messages that echo client input.
 @Suite struct ErrorTextTests {
     @Test(arguments: [[], ["CLIENT"]]) func unknownNameWithCombiningMarksIsTruncated(prefix: [String]) throws {
         let reply = try Conversation().ask(prefix + ["x" + String(repeating: "\u{301}", count: 5000)])

@@ -2,8 +2,9 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// Tests the glob patterns of `SCAN` and `KEYS`.
 @Suite struct GlobTests {
-    @Test func stopsAtTheBound() {
+    @Test func matchingStopsWhenStepBudgetRunsOut() {
         let glob = Glob(Array(("*" + String(repeating: "a", count: 100) + "b").utf8)), key = [UInt8](repeating: 0x61, count: 1000)
         var steps = 1000
         #expect(!glob.matches(key, &steps) && steps < 0)
@@ -17,12 +18,12 @@ import Testing
         ("a\\", "a\\", true),
         ("[", "a", false), ("*:1:*", "app:1:k", true), ("h[[]", "h[", true), ("", "", true), ("", "a", false),
     ])
-    func matches(pattern: String, key: String, isMatch: Bool) {
+    func patternMatchesExpectedKeys(pattern: String, key: String, isMatch: Bool) {
         #expect(Glob(Array(pattern.utf8)).matches(Array(key.utf8)) == isMatch, "\(pattern) and \(key)")
     }
 
-    /// Would take for ever if every star were tried again.
-    @Test func isQuick() {
+    /// This would take exponential time if the matcher backtracked to every `*`.
+    @Test func patternWithManyStarsIsFast() {
         let pattern = String(repeating: "*a", count: 500) + "b"
         #expect(!Glob(Array(pattern.utf8)).matches([UInt8](repeating: UInt8(ascii: "a"), count: 1024)))
     }

@@ -5,9 +5,9 @@ import Testing
 @testable import PeerCacheRedis
 
 #if Lua
-/// Scripts in Lua: what Redis 7.2 answers, unless a comment says otherwise.
+/// Tests Lua scripts. The expected replies are those of Redis 7.2 unless a comment says otherwise.
 @Suite struct ScriptTests {
-    /// A table of 30 elements whose length is 2^29.
+    /// Lua code for a table that has only 30 elements but a length of 2^29.
     static let sparseTable = "local t = {" + (0..<30).map { "[\(1 << $0)] = 1" }.joined(separator: ", ") + "}"
 
     private func check(_ steps: KeyValuePairs<String, String>, keys: [String] = ["k"], arguments: [String] = ["a", "2"]) async throws {
@@ -20,7 +20,7 @@ import Testing
         }
     }
 
-    @Test func values() async throws {
+    @Test func luaValuesConvertToReplies() async throws {
         try await check([
             "return 1": ":1|", "return 3.7": ":3|", "return 'x'": "$1|x|", "return true": ":1|", "return false": "$-1|",
             "return nil": "$-1|",
@@ -50,7 +50,7 @@ import Testing
         }
     }
 
-    @Test func commands() async throws {
+    @Test func scriptsCanCallCommands() async throws {
         try await check([
             "return redis.call('get', KEYS[1])": "$-1|", "return redis.call('set', KEYS[1], 5)": "+OK|",
             "return redis.call('incrby', KEYS[1], ARGV[2]) + 1": ":8|", "return redis.call('get', KEYS[1])": "$1|7|",
@@ -61,27 +61,27 @@ import Testing
             "return redis.pcall('xadd', KEYS[1], 1)": "-NOTSUPPORTED PeerCache has no streams|",
             "return redis.pcall('get')": "-ERR Wrong number of args calling Redis command from script|",
             "return redis.pcall('keys', '*')": "-ERR This Redis command is not allowed from script|",
-            // What was done before an error stays done.
+            // Writes that precede an error are kept.
             "redis.call('set', KEYS[1], 'new') return redis.pcall('incr', KEYS[1])": "-ERR value is not an integer or out of range|",
             "return redis.call('get', KEYS[1])": "$3|new|",
             "return redis.call('time')[1] == redis.call('time')[1]": ":1|",
         ])
     }
 
-    @Test func severalKeys() async throws {
+    @Test func scriptsCanUseMultipleKeys() async throws {
         try await check(
             [
                 "for index, key in ipairs(KEYS) do redis.call('set', key, index) end return #KEYS": ":3|",
                 "return redis.call('mget', KEYS[1], KEYS[2], KEYS[3])": "*3|$1|1|$1|2|$1|3|",
                 "local sum = 0 for _, key in ipairs(KEYS) do sum = sum + redis.call('getdel', key) end return sum": ":6|",
                 "return redis.call('exists', unpack(KEYS))": ":0|",
-                // A key that the script makes up itself.
+                // The script builds the name of a key that is not in `KEYS`.
                 "redis.call('set', KEYS[1] .. ':count', 4) return redis.call('incr', KEYS[1] .. ':count')": ":5|",
             ], keys: ["a", "b", "c"], arguments: [])
     }
 
-    /// More than a script may make up, some of them twice.
-    @Test func manyKeys() async throws {
+    /// The script declares more keys than the limit for undeclared keys, and declares each of them twice.
+    @Test func scriptsCanDeclareManyKeys() async throws {
         try await check(
             [
                 "for index, key in ipairs(KEYS) do redis.call('incr', key) end return #KEYS": ":600|",
@@ -89,14 +89,14 @@ import Testing
             ], keys: (0..<600).map { "k\($0 % 300)" }, arguments: [])
     }
 
-    @Test func livesWithoutEnd() async throws {
+    @Test func maximumExpiryDoesNotOverflow() async throws {
         try await check([
             "redis.call('set', KEYS[1], 1) redis.call('pexpireat', KEYS[1], '9223372036854775807') return redis.call('expiretime', KEYS[1]) > 0":
                 ":1|"
         ])
     }
 
-    @Test func scriptsLeaveNothingBehind() async throws {
+    @Test func scriptsCannotModifyGlobalsOrEscapeSandbox() async throws {
         try await withMemoryPort { client in
             for script in [
                 "x = 1", "string.rep = nil", "_G.redis = nil", "getmetatable('').__index = nil", "rawset(_G, 'x', 1)", "os.exit()",
@@ -187,16 +187,16 @@ import Testing
         ("local t = {} for i = 1, 1e6 do t[i] = i % 2 == 0 and 'a' or 'b' end table.sort(t) return 1", ""),
         ("local t = {} for i = 1, 7999 do t[i] = i end return redis.call('echo', unpack(t))", "Wrong number of args"),
         ("return \u{1B}Lua", "compiling"), ("x x", "compiling"),
-    ]) func noScriptPassesTheBounds(script: String, error: String) async throws {
+    ]) func scriptsCannotExceedResourceLimits(script: String, error: String) async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore())], password: nil)
         let run = ScriptRun(script: Script(Array(script.utf8)), keys: [], arguments: [], isReadOnly: false, database: 0, server: server)
         let reply = await AtomicRunner.run(run.command, on: server)
         if case .error(let text) = reply { #expect(text.contains(error), "\(text)") } else { #expect(error == "", "\(reply)") }
-        // The next one is as well as ever.
+        // The interpreter pool must still work for the next script.
         #expect(server.luaStates.problem(in: Script(Array("return 1".utf8))) == nil)
     }
 
-    @Test func byDigest() async throws {
+    @Test func evalshaRunsLoadedScripts() async throws {
         let script = "return redis.call('incr', KEYS[1]) * 2", digest = Script.digest(script.utf8)
         let unknown = "-NOSCRIPT No matching script. Please use EVAL.|"
         try await withMemoryPort { client in
@@ -217,8 +217,8 @@ import Testing
         }
     }
 
-    /// Scripts and plain commands of many clients at several peers: no count is lost.
-    @Test func countsAddUp() async throws {
+    /// Eight concurrent callers increment the same key with a script that reads it and then writes it.
+    @Test func concurrentScriptsLoseNoIncrements() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
         let script = Script(Array("local n = redis.call('get', KEYS[1]) or 0 redis.call('set', KEYS[1], n + 1) return n + 1".utf8))
         await withTaskGroup(of: Void.self) { group in
@@ -237,16 +237,17 @@ import Testing
 }
 #endif
 
+/// Tests the recognition of scripts that have a native implementation.
 @Suite struct KnownScriptTests {
-    /// As libraries write one and the same thing.
+    /// Different libraries format the same script in these ways.
     @Test(arguments: [
         "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end",
         "if redis.call(\"GET\",KEYS[1])==ARGV[1] then\n    return redis.call(\"DEL\",KEYS[1])\nelse\n    return 0\nend\n",
         "-- release\nif redis.call(\"get\", KEYS[1]) == ARGV[1] then return redis.call(\"del\", KEYS[1]) end return 0",
         "--[[ release\n the lock ]] if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]); end; return 0;",
-    ]) func isFoundHoweverItIsWritten(text: String) { #expect(KnownScript.find(Array(text.utf8)) != nil) }
+    ]) func knownScriptIsFoundRegardlessOfFormatting(text: String) { #expect(KnownScript.find(Array(text.utf8)) != nil) }
 
-    @Test func anotherOneIsNot() {
+    @Test func scriptWithDifferentLogicIsNotFound() {
         #expect(
             KnownScript.find(
                 Array("if redis.call('get', KEYS[1]) ~= ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end".utf8)) == nil)

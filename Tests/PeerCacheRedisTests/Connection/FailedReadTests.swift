@@ -5,8 +5,9 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
 
+/// Tests that failed reads, which clients see as misses, are visible to operators.
 @Suite(.timeLimit(.minutes(2))) struct FailedReadTests {
-    @Test func infoCountsAMissThatNoOwnerConfirmed() async throws {
+    @Test func infoCountsFailedReadsReportedAsMisses() async throws {
         try await withPorts(3) { peers, ports in
             try await RespClient.connected(to: ports[0].address) { client in
                 func stats() async throws -> String {

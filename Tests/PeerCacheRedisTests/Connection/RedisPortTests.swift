@@ -5,8 +5,9 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// End-to-end tests of `RedisPort` with real peers and sockets.
 @Suite(.serialized) struct RedisPortTests {
-    @Test func twoPeersAreOneServer() async throws {
+    @Test func portsOfTwoPeersServeSameKeys() async throws {
         try await withPorts(2) { _, ports in
             try await RespClient.connected(to: ports[0].address) { one in
                 try await RespClient.connected(to: ports[1].address) { other in
@@ -14,7 +15,7 @@ import Testing
                     for number in 0..<50 { try await other.expect("GET k\(number)", .string("\(number)")) }
                     try await other.expect("DEL k0 k1 k2 x", .integer(3))
                     try await one.expect("MGET k1 k3", .list([.null, .string("3")]))
-                    // Of several values for a key the last one counts.
+                    // If `MSET` has several values for one key, the last value wins.
                     let pairs = (0..<50).map { "m\($0 % 40) \($0)" }.joined(separator: " ")
                     try await one.expect("MSET \(pairs)", .ok)
                     let keys = (0..<40).map { "m\($0)" }.joined(separator: " ")
@@ -26,8 +27,8 @@ import Testing
         }
     }
 
-    /// Changes, lives and listings of keys that either peer owns.
-    @Test func changesAndListings() async throws {
+    /// The test uses enough keys that each peer owns some of them.
+    @Test func updatesExpiryAndScanWorkAcrossPeers() async throws {
         try await withPorts(2) { _, ports in
             try await RespClient.connected(to: ports[0].address) { one in
                 try await RespClient.connected(to: ports[1].address) { other in
@@ -54,8 +55,9 @@ import Testing
         }
     }
 
-    /// The port does not know that another peer has a loader until it fails in a pipeline, whose keys are then asked for alone.
-    @Test func loadersOfOtherPeersThatFailRunOnceForEachKey() async throws {
+    /// The port learns that another peer has a loader only when that loader fails in a batch. From then on, it reads pipelined keys
+    /// individually.
+    @Test func failingLoaderOnAnotherPeerRunsOncePerKey() async throws {
         struct Down: Error {}
         try await withPorts(2) { peers, ports in
             let loads = Lock([String]())
@@ -74,8 +76,7 @@ import Testing
         }
     }
 
-    /// What two clients count at the same time adds up.
-    @Test func countsAddUp() async throws {
+    @Test func concurrentIncrementsAreNotLost() async throws {
         try await withPorts(2) { _, ports in
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for address in ports.map(\.address) {
@@ -93,8 +94,9 @@ import Testing
         }
     }
 
-    /// Half of the keys are another peer's: replies come in the order of commands all the same, and one key's commands take effect in it.
-    @Test func pipelineKeepsOrder() async throws {
+    /// About half of the keys belong to another peer. Replies must still arrive in command order, and the commands on each key must take
+    /// effect in that order.
+    @Test func pipelinePreservesOrder() async throws {
         try await withPorts(2) { _, ports in
             try await RespClient.connected(to: ports[0].address) { client in
                 for round in 0..<20 {
@@ -112,8 +114,8 @@ import Testing
         }
     }
 
-    /// Commands for the keys of three owners in one piece, some with values that no answer for many keys has room for.
-    @Test func pipelineOfManyOwners() async throws {
+    /// The pipelined commands use keys of three owners, and some of the values are too large for a batched response.
+    @Test func pipelineWorksAcrossOwnersWithLargeValues() async throws {
         try await withPorts(3) { _, ports in
             try await RespClient.connected(to: ports[0].address) { client in
                 func value(_ number: Int) -> String { String(repeating: "v", count: number % 10 == 0 ? 100_000 : 10) + "\(number)" }
@@ -126,7 +128,7 @@ import Testing
                     try await client.send((0..<201).map { "GET k\($0)\r\n" }.joined() + "TTL k1\r\n")
                     for number in 0..<200 { try await client.expectReply(.string(value(number))) }
                     try await client.expectReply(.null)
-                    // Seconds can pass on a busy machine.
+                    // Allow a wide range, because several seconds can pass on a busy machine.
                     let ttl = try await client.reply(), expected: ClosedRange<Int64> = life.isEmpty ? (-1)...(-1) : 50...100
                     #expect(expected.map(Reply.integer).contains(ttl))
                 }
@@ -134,7 +136,7 @@ import Testing
         }
     }
 
-    @Test func swiftSeesTheSameValues() async throws {
+    @Test func swiftCacheSharesValuesWithRedisClients() async throws {
         try await withPorts(1) { peers, ports in
             let cache = peers[0].cache("zero", key: [UInt8].self, value: ByteBuffer.self)
             try await RespClient.connected(to: ports[0].address) { client in
@@ -146,7 +148,7 @@ import Testing
         }
     }
 
-    @Test func tooManyClients() async throws {
+    @Test func connectionsBeyondLimitAreRejected() async throws {
         try await withPorts(1, connectionsMax: 1) { _, ports in
             try await RespClient.connected(to: ports[0].address) { first in
                 try await first.expect("PING", .status("PONG"))
@@ -159,15 +161,15 @@ import Testing
         }
     }
 
-    /// A client that asks for much and reads nothing makes the server hold little, and others go on.
-    @Test func slowReader() async throws {
+    /// A client requests a large amount of data without reading it. The server must apply backpressure and keep serving other clients.
+    @Test func slowReaderDoesNotBlockOtherClients() async throws {
         try await withPorts(1) { _, ports in
             try await RespClient.connected(to: ports[0].address) { slow in
                 try await RespClient.connected(to: ports[0].address) { other in
                     let value = String(repeating: "v", count: 1 << 20)
                     try await other.write(["SET", "large", value])
                     try await other.expectReply(.ok)
-                    // 200 MiB of replies.
+                    // These commands produce 200 MiB of replies.
                     for _ in 0..<200 { try await slow.write("GET large") }
                     for _ in 0..<100 { try await other.expect("PING", .status("PONG")) }
                     for _ in 0..<200 { try await slow.expectReply(.string(value)) }
@@ -176,7 +178,7 @@ import Testing
         }
     }
 
-    @Test func refusesUnsafeSettings() throws {
+    @Test func initRejectsUnsafeSettings() throws {
         let peer = try CachePeer(configuration: CachePeerConfiguration(cluster: "redis"))
         func message(_ body: () throws -> RedisPort) -> String {
             do {

@@ -5,9 +5,10 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// Commands that wait for others: their replies come in order, and what belongs to one key stays together.
+/// Tests the asynchronous path that commands take when another peer owns the key. Replies must arrive in order, and the operations on each
+/// key must stay atomic.
 @Suite struct RemoteKeyTests {
-    @Test func transactions() async throws {
+    @Test func execRunsQueuedCommandsUnlessOneWasRejected() async throws {
         try await withMemoryPort { client in
             for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c", "SELECT 1", "SET a other", "INCR a x"] {
                 try await client.write(command)
@@ -24,7 +25,7 @@ import Testing
         }
     }
 
-    @Test func keysThatMove() async throws {
+    @Test func renameCopyAndOtherKeyCommandsMatchRedis() async throws {
         try await withMemoryPort { client in
             try await client.check([
                 "SET a 1 EX 9": "+OK|", "RENAME a b": "+OK|", "TTL b": ":9|", "EXISTS a": ":0|", "RENAME a b": "-ERR no such key|",
@@ -39,7 +40,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [true, false]) func watching(supportsLocks: Bool) async throws {
+    @Test(arguments: [true, false]) func watchAbortsTransactionAfterConcurrentWrite(supportsLocks: Bool) async throws {
         let store = MemoryStore(isOwner: false, supportsLocks: supportsLocks)
         let server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         try await withMemoryPort(server) { one in
@@ -52,7 +53,7 @@ import Testing
                     try await one.check(["MULTI": "+OK|", "SET k mine": "+QUEUED|", "EXEC": "*-1|"])
                     #expect(try await one.ask("GET k") != .string("mine"), "\(write)")
                 }
-                // Forgotten, or not changed.
+                // After `UNWATCH` or `DISCARD`, a write no longer aborts the next transaction.
                 try await one.check([
                     "SET k 1": "+OK|", "WATCH k": "+OK|", "SET k 2": "+OK|", "UNWATCH": "+OK|", "MULTI": "+OK|", "GET k": "+QUEUED|",
                     "EXEC": "*1|$1|2|", "WATCH k": "+OK|", "MULTI": "+OK|", "WATCH k": "-ERR WATCH inside MULTI is not allowed|",
@@ -62,7 +63,7 @@ import Testing
         }
     }
 
-    @Test func commandsOnSeveralKeysWorkWithOwnersThatHaveNoLocks() async throws {
+    @Test func multiKeyCommandsWorkWhenOwnerHasNoLockSupport() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false, supportsLocks: false))], password: nil)
         try await withMemoryPort(server) { client in
             try await client.check(["MSET a 1 b 2": "+OK|", "RENAME a c": "+OK|", "MGET a b c": "*3|$-1|$1|2|$1|1|"])
@@ -83,7 +84,7 @@ import Testing
         }
     }
 
-    @Test func waitingForAnElement() async throws {
+    @Test func blpopWaitsForElement() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
         try await withMemoryPort(server) { one in
             try await withMemoryPort(server) { other in
@@ -92,7 +93,7 @@ import Testing
                 try await Task.sleep(for: .milliseconds(20))
                 try await other.check(["LPUSH l z": ":1|"])
                 #expect(try await one.text() == "*2|$1|l|$1|z|")
-                // Who has gone takes nothing.
+                // A client that has disconnected must not pop an element.
                 try await withMemoryPort(server) { try await $0.write("BLPOP l 0") }
                 try await Task.sleep(for: .milliseconds(300))
                 try await other.check(["LPUSH l z": ":1|", "PING": "+PONG|", "LLEN l": ":1|"])
@@ -100,8 +101,8 @@ import Testing
         }
     }
 
-    /// Within one change a key has the whole life that a client gave it.
-    @Test func livesWithoutEnd() async throws {
+    /// Within a single atomic change, later commands see the full TTL that the client set, before the cache caps it.
+    @Test func maximumExpiryDoesNotOverflowInTransaction() async throws {
         try await withMemoryPort { client in
             for command in ["SET k v", "MULTI", "PEXPIREAT k 9223372036854775807", "EXPIRETIME k", "PEXPIRETIME k", "TTL k"] {
                 _ = try await client.ask(command)
@@ -111,7 +112,7 @@ import Testing
         }
     }
 
-    @Test func waitingHoldsUpWhatComesBehind() async throws {
+    @Test func blpopDelaysLaterCommandsOfSameClient() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
         try await withMemoryPort(server) { one in
             try await withMemoryPort(server) { other in
@@ -123,7 +124,7 @@ import Testing
                 #expect(try await one.text() == "+OK|")
                 let keys = (0..<65).map { "k\($0)" }.joined(separator: " ")
                 try await one.check(["BLPOP \(keys) 1": "-ERR BLPOP takes at most 64 keys|"])
-                // As the port does when it stops.
+                // Simulate a shutdown, in which the port clears its list of clients.
                 try await one.write("BLPOP l 0")
                 try await Task.sleep(for: .milliseconds(20))
                 server.clients.withLock { $0 = [:] }
@@ -132,8 +133,8 @@ import Testing
         }
     }
 
-    /// An owner with less memory than this peer refuses a value: the old one goes, and nobody reads it any more.
-    @Test func tooLongForTheOwner() async throws {
+    /// An owner with less memory than this peer rejects the value. The old value is removed so that clients cannot keep reading it.
+    @Test func valueTooLargeForOwnerRemovesOldValue() async throws {
         let store = MemoryStore(isOwner: false), server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         store.valueBytesMax.store(40, ordering: .relaxed)
         let long = String(repeating: "v", count: 30)
@@ -147,8 +148,8 @@ import Testing
         }
     }
 
-    /// Those of one transaction, before they are put together.
-    @Test func repliesHaveABoundTogether() async throws {
+    /// The limit applies to the replies of a transaction's steps before they are combined.
+    @Test func totalReplySizeIsLimited() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
         let value = ByteBuffer(repeating: 0x61, count: 6 << 20), keys = [Array("a".utf8), Array("b".utf8)]
         for key in keys { try await server.store(0).set(key, value, ttl: nil) }
@@ -158,7 +159,7 @@ import Testing
         #expect(replies.count { $0 == .bytes(value) } == 10 && replies.count { $0 == .tooLong } == 10)
     }
 
-    @Test func listings() async throws {
+    @Test func scanKeysAndDbsizeListStoredKeys() async throws {
         try await withMemoryPort { client in
             for name in ["a1", "a2", "b1", "b2", "b3"] { try await client.expect("SET \(name) x", .ok) }
             try await client.check(["HSET h1 f v": ":1|", "RPUSH l1 a": ":1|", "SADD s1 a": ":1|", "ZADD z1 1 a": ":1|"])
@@ -178,8 +179,8 @@ import Testing
         }
     }
 
-    /// Many commands at once, of few keys: as if they came one by one.
-    @Test(arguments: [1, 2, 3] as [UInt64]) func order(seed: UInt64) async throws {
+    /// Many pipelined commands on a few keys must have the same results as if they had been sent one at a time.
+    @Test(arguments: [1, 2, 3] as [UInt64]) func pipelinedCommandsBehaveAsIfSequential(seed: UInt64) async throws {
         try await withMemoryPort { client in
             var values: [String: Int64] = [:], expected: [Reply] = [], state = seed
             for number in 0..<2000 {
@@ -215,8 +216,8 @@ import Testing
         }
     }
 
-    /// One that fails leaves the others, and few requests do them all.
-    @Test func commandsThatArriveTogether() async throws {
+    /// A failing command does not affect the rest of its batch, and many pipelined reads need only a few requests.
+    @Test func pipelinedCommandsAreBatchedAndFailIndependently() async throws {
         let store = MemoryStore(isOwner: false), server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         try await withMemoryPort(server) { client in
             let sets = ["SET a 1", "SET broken 1", "SET b 2 EX 60", "SET c 3 EX 60", "SET d 4", "SET a 5"]
@@ -232,15 +233,15 @@ import Testing
         }
     }
 
-    /// All others have ended when the first one does, and more has arrived than may be under way.
-    @Test(.timeLimit(.minutes(1))) func goesOnBehindASlowCommand() async throws {
+    /// When the first command finishes, all other commands in flight have already finished, and more are buffered than may run at once.
+    @Test(.timeLimit(.minutes(1))) func pipelineResumesAfterSlowCommand() async throws {
         try await withMemoryPort { client in
             try await client.send("GET slow\r\n" + String(repeating: "GET k\r\n", count: 1000))
             for _ in 0...1000 { try await client.expectReply(.null) }
         }
     }
 
-    @Test func server() async throws {
+    @Test func configAndInfoDescribeServer() async throws {
         try await withMemoryPort { client in
             try await client.expect(
                 "CONFIG SET a b", .error("ERR PeerCache is configured by the program that runs it: of CONFIG there is only GET"))

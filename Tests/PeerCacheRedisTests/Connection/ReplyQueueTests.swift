@@ -2,6 +2,7 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// Tests the ordering of replies and the detection of conflicts between one client's commands.
 @Suite struct ReplyQueueTests {
     private func drain(_ queue: inout ReplyQueue) -> [Reply] {
         var replies: [Reply] = []
@@ -9,7 +10,7 @@ import Testing
         return replies
     }
 
-    @Test func keepsOrder() {
+    @Test func repliesAreReturnedInCommandOrder() {
         var queue = ReplyQueue()
         let first = queue.start(.init(keys: [1], isWrite: true), .two), second = queue.start(.init(keys: [2]), .two)
         queue.add(.integer(3), .two)
@@ -20,7 +21,7 @@ import Testing
         #expect(queue.isEmpty && queue.waitingBytes == 0)
     }
 
-    @Test func commandsOfOneKeyWait() {
+    @Test func conflictingCommandsCannotStart() {
         var queue = ReplyQueue()
         let read = queue.start(.init(keys: [1]), .two)
         #expect(queue.mayStart(.init(keys: [1])))
@@ -37,8 +38,7 @@ import Testing
         #expect(queue.mayStart(.all))
     }
 
-    /// Numbers stay right while earlier entries are let go.
-    @Test func manyCommands() {
+    @Test func sequenceNumbersStayValidAsRepliesAreDrained() {
         var queue = ReplyQueue(), open: [Int] = [], got = 0
         for number in 0..<1000 {
             open.append(queue.start(.nothing, .two))

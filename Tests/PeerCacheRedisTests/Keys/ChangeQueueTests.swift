@@ -4,11 +4,12 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// Tests how concurrent updates of one key are combined into batches.
 @Suite struct ChangeQueueTests {
     private let queue = ChangeQueue()
     private let store = MemoryStore(isOwner: false)
 
-    /// Counts a key that takes its time, as many clients do at once.
+    /// Increments a slow key from `clients` concurrent tasks and returns their replies.
     private func count(_ clients: Int, _ wait: @escaping @Sendable () -> Void = {}) async throws -> [Reply] {
         try await withThrowingTaskGroup(of: [Reply].self) { group in
             for _ in 0..<clients {
@@ -23,20 +24,19 @@ import Testing
         }
     }
 
-    @Test func changesOfManyClientsAreOne() async throws {
+    @Test func concurrentChangesAreBatched() async throws {
         let replies = try await count(100)
         #expect(Set(replies) == Set((1...100).map { .integer($0) }) && replies.count == 100)
         #expect(store.writeCount < 10)
     }
 
-    /// What takes long does not make one change of all.
-    @Test func changesEndInTime() async throws {
+    @Test func slowChangesAreSplitIntoSeveralBatches() async throws {
         let replies = try await count(10) { usleep(15_000) }
         #expect(Set(replies) == Set((1...10).map { .integer($0) }) && replies.count == 10)
         #expect(store.writeCount >= 5)
     }
 
-    @Test func everybodyHearsOfAFailure() async throws {
+    @Test func failureIsThrownToCallersAndQueueRecovers() async throws {
         store.fails.store(true, ordering: .relaxed)
         await #expect(throws: MemoryStore.Failure.self) { try await count(10) }
         store.fails.store(false, ordering: .relaxed)

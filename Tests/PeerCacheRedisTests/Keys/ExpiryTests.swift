@@ -6,6 +6,7 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// Tests expiry rounding and the distinction between default and explicit TTLs.
 @Suite(.serialized) struct ExpiryTests {
     @Test func keysNeverExpireEarly() async throws {
         try await withPorts(2) { _, ports in
@@ -14,14 +15,14 @@ import Testing
                     let key = "k\(index)-\(round)", began = ContinuousClock.now
                     try await client.expect("SET \(key) 1 NX PX 50", .ok)
                     try await eventually("the key expires") { try await client.ask("SET \(key) 1 NX") == .ok }
-                    // A slow machine can only make this longer.
+                    // A slow machine can only increase this duration, so the check is not flaky.
                     #expect(began.duration(to: .now) >= .milliseconds(50))
                 }
             }
         }
     }
 
-    @Test(arguments: [1, 2]) func defaultTTLIsNoExpiryForConditions(peers: Int) async throws {
+    @Test(arguments: [1, 2]) func expireConditionsIgnoreDefaultTTL(peers: Int) async throws {
         try await withPorts(peers, options: CacheOptions(ttl: .seconds(3600))) { _, ports in
             try await withClients(1, of: ports) { _, client in
                 func expectTTL(_ key: String, _ seconds: Int64) async throws {
@@ -50,8 +51,8 @@ import Testing
         }
     }
 
-    /// A counter with a long expiry is written every 50 ms while its remaining time passes the default.
-    @Test func explicitExpiryIsNeverTakenForTheDefault() {
+    /// A counter with a long expiry is written every 50 ms while its remaining TTL drops from above the default TTL to below it.
+    @Test func explicitExpiryIsNeverMistakenForDefault() {
         let policy = ExpiryPolicy(defaultTTL: .seconds(10)), value = ByteBuffer(string: "1")
         var held = ByteCache.Held(value: value, ttl: .seconds(20))
         for step in 1..<400 {

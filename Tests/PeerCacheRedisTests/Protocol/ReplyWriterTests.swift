@@ -3,6 +3,7 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// Tests the wire encoding of replies.
 @Suite struct ReplyWriterTests {
     private func write(_ reply: Reply, _ version: RespVersion) -> String {
         var writer = ReplyWriter()
@@ -10,7 +11,7 @@ import Testing
         return String(buffer: writer.buffer)
     }
 
-    @Test func bothForms() {
+    @Test func encodesRepliesInResp2AndResp3() {
         let cases: [(Reply, String, String)] = [
             (.ok, "+OK\r\n", "+OK\r\n"),
             (.error("ERR a\r\nb"), "-ERR a  b\r\n", "-ERR a  b\r\n"),

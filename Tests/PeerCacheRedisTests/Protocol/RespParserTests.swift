@@ -4,8 +4,9 @@ import Testing
 
 @testable import PeerCacheRedis
 
+/// Tests the parsing of valid, malformed, oversized and fragmented input.
 @Suite struct RespParserTests {
-    /// What a parser makes of a stream that arrives in pieces.
+    /// Feeds a stream to a parser in chunks whose sizes `pieces` returns, and describes each command or error that results.
     private func parse(_ stream: [UInt8], limits: RespParser.Limits = .init(), pieces: (Int) -> Int = { _ in .max }) -> [String] {
         var parser = RespParser(limits: limits), input = ByteBuffer(), rest = stream[...], found: [String] = [], index = 0
         while !rest.isEmpty {
@@ -28,19 +29,19 @@ import Testing
 
     private func parse(_ stream: String, limits: RespParser.Limits = .init()) -> [String] { parse(Array(stream.utf8), limits: limits) }
 
-    @Test func arrays() {
+    @Test func parsesArraysOfBulkStrings() {
         #expect(parse("*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\n\r\n\r\n\r\n") == ["PING", "SET,,\r\n\r\n"])
         #expect(parse("*0\r\n*-1\r\n*1\r\n$1\r\nx\r\n*2\r\n$1\r\nx\r\n$5\r\nab") == ["x"])
     }
 
-    @Test func lines() {
+    @Test func parsesInlineCommands() {
         #expect(parse("\r\n  PING  \r\nset \"a b\\x41\\n\" 'c\\'d'\nget") == ["PING", "set,a bA\n,c'd"])
         #expect(parse("get \"a\r\n") == ["error: unbalanced quotes in request"])
         #expect(parse("get \"a\"b\r\n") == ["error: unbalanced quotes in request"])
         #expect(parse(String(repeating: "a", count: 70_000)) == ["error: too big inline request"])
     }
 
-    @Test func wrongLengths() {
+    @Test func rejectsInvalidLengths() {
         #expect(parse("*x\r\n") == ["error: invalid multibulk length"])
         #expect(parse("*99999999999\r\n") == ["error: invalid multibulk length"])
         #expect(parse("*1" + String(repeating: "0", count: 100)) == ["error: invalid multibulk length"])
@@ -50,8 +51,8 @@ import Testing
         #expect(parse("*1\r\n$2\r\nPING\r\n") == ["error: expected the end of a bulk string behind its 2 bytes"])
     }
 
-    /// What is too long is read to its end and kept nowhere; the next command is understood.
-    @Test func tooLong() {
+    /// Oversized input is read to its end and discarded, and the next command is parsed normally.
+    @Test func skipsOversizedInput() {
         var limits = RespParser.Limits()
         (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (4, 10, 70)
         let long = String(repeating: "v", count: 11), ping = "*1\r\n$4\r\nPING\r\n"
@@ -63,8 +64,7 @@ import Testing
         #expect(parse("*1\r\n$11\r\n", limits: limits) == ["error: unauthenticated bulk length"])
     }
 
-    /// While a long argument arrives, nothing of it is held.
-    @Test func holdsLittle() throws {
+    @Test func doesNotBufferOversizedArgument() throws {
         var limits = RespParser.Limits()
         limits.argumentBytesMax = 1000
         var parser = RespParser(limits: limits), input = ByteBuffer(string: "*2\r\n$3\r\nGET\r\n$1000000\r\n")
@@ -80,8 +80,8 @@ import Testing
         #expect(input.readableBytes == 0)
     }
 
-    /// The pieces in which a stream arrives make no difference, whatever it is.
-    @Test(arguments: 1...100) func piecesDoNotMatter(seed: UInt64) {
+    /// The result must be the same for any fragmentation of the stream, even if the stream is malformed.
+    @Test(arguments: 1...100) func resultDoesNotDependOnFragmentation(seed: UInt64) {
         var random = SeededRandom(seed: seed), limits = RespParser.Limits()
         (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (6, 30, 100)
         let parts = [
@@ -95,7 +95,7 @@ import Testing
         #expect(parse(stream, limits: limits) { cuts[$0 % 16] } == whole, "seed \(seed)")
     }
 
-    @Test(arguments: [1, 2, 3] as [UInt64]) func randomBytes(seed: UInt64) {
+    @Test(arguments: [1, 2, 3] as [UInt64]) func randomBytesDoNotCrashParser(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         for _ in 0..<200 { _ = parse((0..<300).map { _ in UInt8(truncatingIfNeeded: random.next() % 64) }) }
     }

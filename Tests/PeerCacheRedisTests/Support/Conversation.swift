@@ -6,7 +6,7 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// A client without a socket: what it sends is answered at once, by stores in memory.
+/// A test client on an `EmbeddedChannel`. It uses in-memory stores, so its commands are answered synchronously.
 final class Conversation {
     let server: RedisServer
     private let channel = EmbeddedChannel()
@@ -16,7 +16,7 @@ final class Conversation {
             RedisServer(databases: (0..<databases).map { .init(name: "\($0)", store: MemoryStore()) }, password: password, limits: limits))
     }
 
-    /// A further client of a server.
+    /// Creates a client of an existing server.
     init(_ server: RedisServer) throws {
         self.server = server
         let session = Session(id: 1, address: "", isAuthenticated: !server.hasPassword)
@@ -28,7 +28,7 @@ final class Conversation {
 
     var isOpen: Bool { channel.isActive }
 
-    /// Sends bytes as they are.
+    /// Sends raw text and returns the server's output.
     func send(_ text: String) throws -> String { try send(ByteBuffer(string: text)) }
 
     func send(_ bytes: ByteBuffer) throws -> String {
@@ -39,7 +39,7 @@ final class Conversation {
         return answer
     }
 
-    /// Sends a command of words that have no spaces, and returns the reply with `|` for each end of a line.
+    /// Sends a command whose arguments are separated by spaces, and returns the reply with each CRLF replaced by `|`.
     func ask(_ command: String) throws -> String { try ask(command.split(separator: " ").map(String.init)) }
 
     func ask(_ words: [String]) throws -> String {

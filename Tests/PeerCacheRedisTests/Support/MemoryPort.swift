@@ -7,7 +7,8 @@ import Synchronization
 
 @testable import PeerCacheRedis
 
-/// A port whose databases are in memory, and answer as if another peer had the keys.
+/// Runs `body` with a client of a loopback port. By default, the databases are in-memory stores that behave as if another peer owned the
+/// keys.
 func withMemoryPort(_ server: RedisServer? = nil, _ body: (RespClient) async throws -> Void) async throws {
     let server = server ?? RedisServer(databases: (0..<2).map { .init(name: "\($0)", store: MemoryStore(isOwner: false)) }, password: nil)
     let tasks = TaskOwner(countMax: 1000)

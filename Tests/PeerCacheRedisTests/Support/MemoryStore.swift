@@ -6,28 +6,28 @@ import Synchronization
 
 @testable import PeerCacheRedis
 
-/// A cache in memory, whose keys live until they are removed.
+/// An in-memory `KeyStore` for tests that need no peer. Its keys never expire, and some special key names inject delays and failures.
 final class MemoryStore: KeyStore {
     private let values = Lock([[UInt8]: HeldValue]())
     private let writes = Atomic<UInt64>(0)
     var writeCount: UInt64 { writes.load(ordering: .relaxed) }
     struct Failure: Error {}
-    /// Changes then throw ``Failure``.
+    /// If true, `change` throws ``Failure``.
     let fails = Atomic(false)
-    /// Calls that read, of one key or many.
+    /// The number of calls to `get` and `getMany`.
     let reads = Atomic(0)
-    /// Reads and writes of it throw ``Failure``.
+    /// Reading or setting this key throws ``Failure``.
     private static let broken = Array("broken".utf8)
-    /// Locking and validating this key take 50 ms.
+    /// Locking this key and validating it each take 50 ms.
     private static let contended = Array("contended".utf8)
-    /// An owner takes less than the peer of the port. Changes to longer values fail.
+    /// Simulates an owner with a lower value size limit than the port's peer. A change to a larger value fails.
     let valueBytesMax = Atomic(Int.max)
     let cursorEnd = 100
     let loads = false
-    /// Whether it answers at once, as for keys of the own peer.
+    /// Whether the store answers synchronously, as it would if the local peer owned the keys.
     let isOwner: Bool
 
-    /// False for an owner of a version without locks.
+    /// Set this to false to simulate an owner that runs a version without key locks.
     let supportsLocks: Bool
 
     init(isOwner: Bool = true, supportsLocks: Bool = true, isStrict: Bool = false) {
@@ -38,7 +38,7 @@ final class MemoryStore: KeyStore {
         HeldValue(value: value, ttl: ttl, stamp: Stamp(clock: writes.wrappingAdd(1, ordering: .relaxed).newValue, origin: 0))
     }
 
-    /// The key `slow` takes its time.
+    /// Reading the key `slow` takes 50 ms.
     func get(_ key: [UInt8]) async throws -> HeldValue? {
         reads.wrappingAdd(1, ordering: .relaxed)
         recordOperation()
@@ -116,15 +116,15 @@ final class MemoryStore: KeyStore {
         try await Self.$timeoutStart.withValue(deadline - callTimeout, operation: body)
     }
 
-    /// The monotonic time and the deadline of each call of `lock`.
+    /// The monotonic time and the deadline of each call to `lock`.
     let lockRequests = Lock<[(time: Int64, deadline: Int64)]>([])
-    /// The monotonic times at which validations of the key `contended` began. They are slow and find a conflict.
+    /// The monotonic times at which validations of the key `contended` began. These validations are slow and always find a conflict.
     let conflicts = Lock<[Int64]>([])
 
     let isStrict: Bool
     func refuseIfStrict() {}
 
-    /// Reads the keys without excluding other clients. Tests of concurrent transactions use real peers.
+    /// Reads the keys without actually locking them. Tests of concurrent transactions use real peers instead.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
         lockRequests.withLock { $0.append((ClusterClock.monotonicNanoseconds, deadline)) }
         if keys.contains(Self.contended) { try await Task.sleep(for: .milliseconds(50)) }
@@ -139,7 +139,7 @@ final class MemoryStore: KeyStore {
         subscript(key: [UInt8]) -> LockedEntry {
             LockedEntry(held: values[key], valueBytesMax: store.valueBytesMax.load(ordering: .relaxed))
         }
-        /// The locks of keys that begin with `lost` are always lost.
+        /// Simulates a lost lock for every key that starts with `lost`.
         func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
             if key.starts(with: "lost".utf8) { return false }
             try await store.change(key) { _ in (change, ()) }
@@ -161,7 +161,7 @@ final class MemoryStore: KeyStore {
     }
     func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool { true }
 
-    /// Two keys at a time.
+    /// Returns two keys per page.
     func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) {
         let all = values.withLock { $0.keys.sorted { $0.lexicographicallyPrecedes($1) } }, end = min(cursor + 2, all.count)
         return (cursor < end ? Array(all[cursor..<end]) : [], end < all.count ? end : nil)

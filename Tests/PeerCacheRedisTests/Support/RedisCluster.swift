@@ -3,10 +3,10 @@ import PeerCache
 import PeerCacheRedis
 import Testing
 
-/// What a test waits for did not happen in time.
+/// The error that `eventually` throws if its condition does not become true in time.
 struct NotInTime: Error, CustomStringConvertible { let description: String }
 
-/// Polls until the condition holds. The condition is the assertion; the time is only a bound.
+/// Polls until the condition is true. The timeout only keeps a failing test from hanging and is not part of the assertion.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
     let deadline = ContinuousClock.now + .seconds(seconds)
     while ContinuousClock.now < deadline {
@@ -20,7 +20,7 @@ extension CacheOptions {
     static let strict = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
 }
 
-/// Creates a peer and its port. The caller runs them.
+/// Creates a peer and its Redis port. The caller must run both.
 func makeNode(
     joining seed: CachePeer?, connectionsMax: Int = 100, options: CacheOptions = .init(),
     configure: (inout CachePeerConfiguration) -> Void = { _ in }
@@ -38,7 +38,7 @@ func makeNode(
     return (peer, try RedisPort(peer, port: 0, databases: databases, connectionsMax: connectionsMax))
 }
 
-/// Peers of one cluster in this process, each with a port for clients of Redis.
+/// Runs `body` with an in-process cluster of `count` peers, each of which has a Redis port.
 func withPorts(
     _ count: Int, connectionsMax: Int = 100, options: CacheOptions = .init(),
     configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
@@ -64,7 +64,7 @@ func withPorts(
     }
 }
 
-/// Runs clients at the same time, spread over the ports.
+/// Runs `count` clients concurrently, distributed evenly over the ports.
 func withClients(_ count: Int, of ports: [RedisPort], _ body: @escaping @Sendable (Int, RespClient) async throws -> Void) async throws {
     try await withThrowingTaskGroup(of: Void.self) { group in
         for number in 0..<count {

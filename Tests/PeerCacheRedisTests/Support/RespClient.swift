@@ -5,7 +5,7 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// A client over a real socket. It reads only when it is asked for a reply.
+/// A test client that uses a real socket. It reads only when the test requests a reply, so tests can simulate a slow reader.
 final class RespClient {
     struct Ended: Error {}
 
@@ -15,7 +15,7 @@ final class RespClient {
 
     private init(_ channel: any Channel, _ inbox: Inbox) { (self.channel, self.inbox) = (channel, inbox) }
 
-    /// Connects, and closes when `body` ends.
+    /// Connects, runs `body` and closes the connection.
     static func connected(to address: String?, _ body: (RespClient) async throws -> Void) async throws {
         guard let port = address?.split(separator: ":").last.flatMap({ Int($0) }) else { throw Ended() }
         let inbox = Inbox()
@@ -31,7 +31,7 @@ final class RespClient {
 
     func send(_ text: String) async throws { try await channel.writeAndFlush(ByteBuffer(string: text)) }
 
-    /// A command of words that have no spaces.
+    /// Sends a command whose arguments are separated by spaces, without waiting for the reply.
     func write(_ command: String) async throws { try await write(command.split(separator: " ").map(String.init)) }
 
     func write(_ words: [String]) async throws {
@@ -55,7 +55,7 @@ final class RespClient {
         return try await reply()
     }
 
-    /// All keys that `SCAN` lists, page by page.
+    /// Runs `SCAN` through all pages and returns the keys.
     func scan(_ options: String) async throws -> [Reply] {
         var cursor = "0", found: [Reply] = []
         repeat {
@@ -75,7 +75,7 @@ final class RespClient {
         #expect(found == reply, "\(command)", sourceLocation: sourceLocation)
     }
 
-    /// Commands and their replies, with `|` for each end of a line.
+    /// Sends each command and compares its reply with the expected text, in which `|` stands for CRLF.
     func check(_ steps: KeyValuePairs<String, String>, sourceLocation: SourceLocation = #_sourceLocation) async throws {
         for (command, reply) in steps {
             try await write(command)
@@ -84,7 +84,7 @@ final class RespClient {
         }
     }
 
-    /// The next reply, as ``check(_:sourceLocation:)`` has it.
+    /// Returns the next reply in the text format of ``check(_:sourceLocation:)``.
     func text() async throws -> String {
         var writer = ReplyWriter()
         writer.write(try await reply(), .two)
@@ -96,7 +96,7 @@ final class RespClient {
         #expect(found == reply, sourceLocation: sourceLocation)
     }
 
-    /// The next reply. Throws ``Ended`` when the server has closed.
+    /// Returns the next reply, or throws ``Ended`` if the server has closed the connection.
     func reply() async throws -> Reply {
         while true {
             var rest = received
@@ -145,7 +145,7 @@ final class RespClient {
     }
 }
 
-/// What has arrived and was not looked at.
+/// Buffers the received bytes until `RespClient` takes them.
 private final class Inbox: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
@@ -156,7 +156,7 @@ private final class Inbox: ChannelInboundHandler, Sendable {
     }
     private let state = Lock(State())
 
-    /// Nil: nothing has, and the connection has ended.
+    /// Removes and returns the buffered bytes. Returns nil if there are none and the connection has closed.
     func take() -> ByteBuffer? {
         state.withLock { state in
             defer { state.bytes = ByteBuffer() }
@@ -164,7 +164,7 @@ private final class Inbox: ChannelInboundHandler, Sendable {
         }
     }
 
-    /// Keeps the promise when there is something to take.
+    /// Completes the promise once bytes are available or the connection has closed.
     func wait(_ news: EventLoopPromise<Void>) { tell { $0.news = news } }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
