@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// In CI those of the benchmarks, too: the library is built once for both.
+// CI enables the benchmarks' traits as well, so that the library is built only once for both packages.
 let traits: Set<Package.Dependency.Trait> =
     Context.environment["PEERCACHE_CI"] == nil ? [.defaults, "Hummingbird"] : [.defaults, "Hummingbird", "Zstd"]
 
@@ -29,7 +29,7 @@ let package = Package(
         .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2"),
     ],
     targets: [
-        // What `shop` answers and `demo` reads.
+        // The response types that `shop` sends and `demo` decodes.
         .target(name: "ShopAPI"),
         .executableTarget(
             name: "shop",
@@ -65,7 +65,7 @@ let package = Package(
                 .product(name: "PeerCacheHummingbird", package: "PeerCache"),
                 .product(name: "Hummingbird", package: "hummingbird"),
             ]),
-        // The page Existing.
+        // The code shown in Existing.md.
         .executableTarget(
             name: "existing",
             dependencies: [
@@ -74,7 +74,7 @@ let package = Package(
                 .product(name: "Hummingbird", package: "hummingbird"),
             ]),
         .executableTarget(name: "QuickStart", dependencies: [.product(name: "PeerCache", package: "PeerCache")]),
-        // The page Tutorial.
+        // The code shown in Tutorial.md.
         .executableTarget(
             name: "tutorial",
             dependencies: [
@@ -84,7 +84,7 @@ let package = Package(
     swiftLanguageModes: [.v6]
 )
 
-// The same features as in the library's own package.
+// Enable the same upcoming features as the library's package does.
 let features = ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
 for target in package.targets {
     target.swiftSettings = (target.swiftSettings ?? []) + features.map { .enableUpcomingFeature($0) }

@@ -1,43 +1,43 @@
-/// What `GET /stats` answers: one instance's view of the cluster and its counters since it started.
+/// The response to `GET /stats`. It contains one instance's view of the cluster and its counters since startup.
 public struct ShopStatistics: Codable, Sendable {
-    /// How reads of the product cache were answered, on this instance.
+    /// The read counters of the product cache on this instance.
     public struct Cache: Codable, Sendable {
-        /// From the decoded copy in this process.
+        /// The number of reads served from this process's near cache.
         public var nearHits = 0
-        /// From this process's own store.
+        /// The number of reads served from this process's own store.
         public var ownHits = 0
-        /// By another peer, which may have loaded it for that.
+        /// The number of reads served by another peer, which may have run the loader to do so.
         public var peerHits = 0
-        /// From no store.
+        /// The number of reads that no store could serve.
         public var misses = 0
-        /// Loader calls made here.
+        /// The number of loader calls on this instance.
         public var loads = 0
-        /// Loader calls that threw.
+        /// The number of loader calls that threw an error.
         public var loadErrors = 0
-        /// Reads that waited for a load that another read had begun.
+        /// The number of reads that waited for a load that another read had started.
         public var coalescedWaits = 0
 
-        /// Reads that a store or a near copy answered.
+        /// The number of reads served from a store or the near cache.
         public var hits: Int { nearHits + ownHits + peerHits }
 
-        /// All zero.
+        /// Creates counters that are all zero.
         public init() {}
     }
 
-    /// Addresses of the members that hold a part of the cache, as this instance knows them, itself included; sorted.
+    /// The sorted addresses of the members that own part of the cache, including this instance.
     public var members: [String]
-    /// Members that hold a part of the cache.
+    /// The number of members that store part of the cache.
     public var memberCount: Int
-    /// Whether the cache peer says it is ready.
+    /// Whether the cache peer is ready.
     public var isReady: Bool
-    /// The product cache.
+    /// The counters of the product cache.
     public var cache: Cache
-    /// Reads of the database by this instance.
+    /// The number of database queries that this instance has made.
     public var databaseQueries: Int
-    /// Products the database was created with; their ids are `1...productCount`.
+    /// The number of products that the database was created with. Their IDs are `1...productCount`.
     public var productCount: Int
 
-    /// A value with these fields.
+    /// Creates a response with the given statistics.
     public init(members: [String], memberCount: Int, isReady: Bool, cache: Cache, databaseQueries: Int, productCount: Int) {
         self.members = members
         self.memberCount = memberCount
@@ -48,12 +48,12 @@ public struct ShopStatistics: Codable, Sendable {
     }
 }
 
-/// What `GET /stats/queries?first=&last=` answers: which products this instance read from the database, and how often.
+/// The response to `GET /stats/queries?first=&last=`. It reports how often this instance read each product from the database.
 public struct ShopQueries: Codable, Sendable {
-    /// Product id → number of reads; ids that were never read are absent.
+    /// The number of reads by product ID. Products that were never read are omitted.
     public var byProduct: [Int: Int]
 
-    /// A value with this field.
+    /// Creates a response with the given read counts.
     public init(byProduct: [Int: Int]) {
         self.byProduct = byProduct
     }
@@ -70,24 +70,24 @@ public struct ShopViews: Codable, Sendable {
     }
 }
 
-/// What `GET /cache/:id` answers: where a product lives in the cluster, and since when.
+/// The response to `GET /cache/:id`. It describes where a product is cached in the cluster and how old the entry is.
 public struct ShopExplanation: Codable, Sendable {
-    /// Address of the peer that answers for the product.
+    /// The address of the peer that owns the product's key.
     public var owner: String?
-    /// Addresses of the peers that hold copies, the owner first.
+    /// The addresses of the key's replicas, starting with the owner.
     public var replicas: [String]
-    /// Whether the owner holds it.
+    /// Whether the owner has the product cached.
     public var isHeld: Bool
-    /// Version of the entry.
+    /// The stamp that identifies the entry's version.
     public var stamp: String?
-    /// Seconds since the entry was written.
+    /// The number of seconds since the entry was written.
     public var ageSeconds: Double?
-    /// Seconds until the entry expires.
+    /// The number of seconds until the entry expires.
     public var timeToLiveSeconds: Double?
-    /// Where the last read by this instance was answered that found no near copy.
+    /// The source that served this instance's last read of the key, not counting near-cache hits.
     public var lastRead: String?
 
-    /// A value with these fields.
+    /// Creates a response with the given details.
     public init(
         owner: String?, replicas: [String], isHeld: Bool, stamp: String?, ageSeconds: Double?, timeToLiveSeconds: Double?, lastRead: String?
     ) {

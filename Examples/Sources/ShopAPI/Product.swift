@@ -1,22 +1,22 @@
-/// One product of the shop, as the database holds it, the cache keeps it and HTTP shows it.
+/// A product of the shop. The same type is stored in the database, cached, and sent in HTTP responses.
 public struct Product: Codable, Sendable, Equatable {
-    /// 1...`Product.idMax`.
+    /// The product's ID, in the range 1...`Product.idMax`.
     public var id: Int
-    /// 1...200 bytes.
+    /// The product's name, 1...200 bytes long.
     public var name: String
-    /// Up to 200 bytes.
+    /// The product's category, at most 200 bytes long.
     public var category: String
-    /// Up to 10,000 bytes.
+    /// The product's description, at most 10,000 bytes long.
     public var description: String
-    /// Not negative.
+    /// The price in cents, which must not be negative.
     public var priceCents: Int
-    /// Not negative.
+    /// The number of items in stock, which must not be negative.
     public var stock: Int
 
-    /// Largest id the shop takes.
+    /// The largest ID that the shop accepts.
     public static let idMax = 1_000_000_000
 
-    /// A product with these fields; nothing is checked.
+    /// Creates a product without validating its fields.
     public init(id: Int, name: String, category: String, description: String, priceCents: Int, stock: Int) {
         self.id = id
         self.name = name

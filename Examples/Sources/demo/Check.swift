@@ -1,27 +1,27 @@
 import ShopAPI
 import Synchronization
 
-/// One thing the demo shows, with figures.
+/// One scenario that the demo runs against the cluster to verify and measure a guarantee.
 protocol Check: Sendable {
     var letter: String { get }
     var name: String { get }
-    /// Does it, while traffic goes on. An error fails the check.
+    /// Runs the scenario while the background traffic continues. Throwing an error fails the check.
     func run(_ stage: Stage) async throws -> CheckOutcome
 }
 
-/// What came out of a check.
+/// The result that a check returns, with a description and measurements.
 struct CheckOutcome: Sendable {
     var passed: Bool
     var detail: String
     var figures: [String: Double]
 }
 
-/// A check could not do what it needs to.
+/// The error that a check throws if it cannot set up or complete its scenario.
 struct CheckImpossible: Error, CustomStringConvertible {
     var description: String
 }
 
-/// Where checks happen: the shops, and products that the traffic does not touch.
+/// The environment in which checks run. It provides the shops and a supply of products that the background traffic never reads.
 final class Stage: Sendable {
     let shops: Shops
     private let freeProducts: Mutex<ClosedRange<Int>>
@@ -31,7 +31,7 @@ final class Stage: Sendable {
         self.freeProducts = Mutex(freeProducts)
     }
 
-    /// Products that nobody has asked for yet.
+    /// Reserves `count` product IDs that have never been requested.
     func takeProducts(_ count: Int) throws -> ClosedRange<Int> {
         try freeProducts.withLock { free in
             guard free.count > count else { throw CheckImpossible(description: "only \(free.count) products are left for checks") }
@@ -41,8 +41,8 @@ final class Stage: Sendable {
         }
     }
 
-    /// Reads products, each once and from the next shop in turn, several at a time.
-    /// - Returns: What went wrong, at most one line per product; empty when every read showed its product.
+    /// Reads each product once, spreading the concurrent requests over the shops in round-robin order.
+    /// - Returns: A description of each failed read, at most one per product. The array is empty if every read returned the right product.
     @concurrent func read(_ ids: [Int], from shops: [ShopProcess], concurrency: Int = 16) async -> [String] {
         await withTaskGroup(of: [String].self) { group in
             for worker in 0..<concurrency {
@@ -65,7 +65,7 @@ final class Stage: Sendable {
         }
     }
 
-    /// How often each product was read from the database, by these shops together.
+    /// Returns how often the given shops, taken together, read each product from the database.
     func queries(_ ids: ClosedRange<Int>, by shops: [ShopProcess]) async throws -> [Int: Int] {
         var counts: [Int: Int] = [:]
         for shop in shops {
@@ -74,7 +74,7 @@ final class Stage: Sendable {
         return counts
     }
 
-    /// The products among `ids` that `shop` owns, as another shop explains it.
+    /// Returns the products among `ids` that `shop` owns according to `other`.
     @concurrent func owned(
         by shop: ShopProcess, of ids: ClosedRange<Int>, asking other: ShopProcess, concurrency: Int = 16
     ) async throws -> [Int] {
@@ -97,7 +97,7 @@ final class Stage: Sendable {
     }
 }
 
-/// Failed requests of some shops since a moment.
+/// Counts the background requests to the given shops that have failed since this value was created.
 struct FailureWatch {
     private let shops: [ShopProcess]
     private let before: [Int]
@@ -109,7 +109,7 @@ struct FailureWatch {
 
     var count: Int { zip(shops, before).reduce(0) { $0 + $1.0.recorder.totals.failures - $1.1 } }
 
-    /// The first reasons, for the message; empty when nothing failed.
+    /// A few failure reasons to append to a check's description, or an empty string if no request failed.
     var reasons: String {
         guard count > 0 else { return "" }
         return " (\(shops.flatMap(\.recorder.totals.reasons).suffix(3).joined(separator: "; ")))"

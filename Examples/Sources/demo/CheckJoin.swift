@@ -1,6 +1,6 @@
 import ShopAPI
 
-/// (e) A fourth instance joins under load and serves from the cache soon.
+/// Check (e) verifies that a fourth instance can join under load and soon serves reads from the cache.
 struct CheckJoin: Check {
     let letter = "e"
     let name = "a fourth instance joins under load"

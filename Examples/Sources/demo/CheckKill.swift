@@ -1,7 +1,7 @@
 import ShopAPI
 import Synchronization
 
-/// (d) One instance is killed under load: the others go on answering and saving, and have what it held.
+/// Check (d) kills one instance under load. The others must keep serving reads and writes, and must have replicas of its entries.
 struct CheckKill: Check {
     let letter = "d"
     let name = "an instance is killed under load"
@@ -25,7 +25,7 @@ struct CheckKill: Check {
         while savers.saved == 0, savers.problems.isEmpty { try await Task.sleep(for: .milliseconds(5)) }
         stage.shops.remove(victim)
         victim.kill()
-        // Asked for at once: this is when it is hardest to have them.
+        // Read the killed instance's products immediately, because this is when they are hardest to serve.
         async let membership = stage.shops.untilOneCluster(ready: false)
         let problems = await stage.read(owned, from: survivors)
         let noticed = try await membership
@@ -54,7 +54,7 @@ struct CheckKill: Check {
     }
 }
 
-/// Callers that save products again and again.
+/// Generates write load by saving products in a loop from several concurrent callers.
 private final class Savers: Sendable {
     private let ids: [Int]
     private let state = Mutex((saved: 0, problems: [String](), isOver: false))
@@ -68,7 +68,7 @@ private final class Savers: Sendable {
 
     func stop() { state.withLock { $0.isOver = true } }
 
-    /// Until it is stopped or cancelled.
+    /// Saves products until `stop` is called or the task is cancelled.
     @concurrent func save(through shops: [ShopProcess]) async {
         await withDiscardingTaskGroup { group in
             for caller in 0..<Self.callers {
@@ -92,13 +92,13 @@ private final class Savers: Sendable {
     }
 }
 
-/// Products that the cluster holds, and which of them the database had to give again later.
+/// Helpers for checks that fill the cache and later count the products that had to be loaded from the database again.
 enum Held {
-    /// Has every product loaded and its copies stored.
+    /// Loads every product into the cache and waits for it to be replicated.
     static func fill(_ ids: ClosedRange<Int>, stage: Stage, shops: [ShopProcess]) async throws {
         let problems = await stage.read(Array(ids), from: shops)
         if let first = problems.first { throw CheckImpossible(description: "\(problems.count) products could not be read first: \(first)") }
-        try await Task.sleep(for: .milliseconds(500))  // copies travel after the answer
+        try await Task.sleep(for: .milliseconds(500))  // Replication finishes after the response has been sent.
     }
 
     static func readAgain(_ ids: [Int], before: [Int: Int], after: [Int: Int]) -> Int {

@@ -1,6 +1,6 @@
 import Foundation
 
-/// (g) The database is down for ten seconds: products that were read before are answered all the same, also when they expire meanwhile.
+/// Check (g) takes the database down for ten seconds. Cached products must still be served, even if they expire during the outage.
 struct CheckOutage: Check {
     let letter = "g"
     let name = "the database is down for ten seconds"
@@ -23,7 +23,7 @@ struct CheckOutage: Check {
             problems += await stage.read(Array(ids), from: shops)
             reads += ids.count
         }
-        // A product that nobody has read shows that the database was down.
+        // Reading an uncached product must fail, which proves that the database really is down.
         let unread = try stage.takeProducts(1).lowerBound
         let isDown = (try? await client.product(unread)) == nil
         database.mend()
@@ -39,11 +39,11 @@ struct CheckOutage: Check {
     }
 }
 
-/// A database that answers with errors, as long as a file lies beside it.
+/// Simulates a database outage. The shops' queries fail for as long as a marker file exists next to the database.
 struct BrokenDatabase {
     private let sign: String
 
-    /// - Parameter path: of the database.
+    /// Starts the outage for the database at `path`.
     init(_ path: String) throws {
         sign = path + ".down"
         guard FileManager.default.createFile(atPath: sign, contents: nil) else {

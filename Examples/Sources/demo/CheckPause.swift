@@ -1,9 +1,9 @@
 import ShopAPI
 import Synchronization
 
-/// (h) An owner is paused while its counters are incremented: no acknowledged increment is lost or counted twice.
+/// Check (h) pauses an owner while its counters are being incremented. No acknowledged increment may be lost or counted twice.
 ///
-/// The other instances declare the owner dead and take its counters over. The paused instance keeps receiving requests, so when it resumes
+/// The other instances declare the owner dead and take over its counters. The paused instance keeps receiving requests, so when it resumes
 /// it has both stale counters and increments to apply to them.
 struct CheckPause: Check {
     let letter = "h"
@@ -28,7 +28,8 @@ struct CheckPause: Check {
             owner.pause()
             defer { owner.resume() }
             try await Task.sleep(for: Self.pause / 2)
-            // On a busy machine this can extend the pause. Without a takeover, the owner's counters would never become stale.
+            // Wait for the takeover, which can extend the pause on a busy machine. Without it, the owner's counters would never become
+            // stale.
             try await load.waitForIncrements(through: Array(shops.dropFirst()), "during the pause")
             try await Task.sleep(until: start + Self.pause)
         }
@@ -82,7 +83,7 @@ private struct Tally {
     /// A lower bound on the lost increments. Repeated results reveal a loss even if an indeterminate increment makes up for it.
     func lost(finalCount: Int) -> Int { results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count }
 
-    /// A lower bound on the increments that were applied twice, or although they were rejected.
+    /// A lower bound on the increments that were applied twice or were applied despite being rejected.
     func doubled(finalCount: Int) -> Int { max(0, finalCount - results.count - indeterminate - errors.count) }
 }
 
@@ -95,7 +96,7 @@ private final class IncrementLoad: Sendable {
 
     private struct State {
         var tallies: [Int: Tally] = [:]
-        /// When each caller sent its latest acknowledged increment.
+        /// The time at which each caller sent its most recent acknowledged increment.
         var lastSuccess: [Caller: ContinuousClock.Instant] = [:]
         var isStopped = false
     }

@@ -1,7 +1,7 @@
 import NIOCore
 import NIOHTTP1
 
-/// (a) Many callers at once want a product that no cache holds: the database is asked once.
+/// Check (a) sends many concurrent requests for an uncached product. The database must be queried only once.
 struct CheckSingleFlight: Check {
     let letter = "a"
     let name = "one database query for a cold product"
@@ -11,7 +11,7 @@ struct CheckSingleFlight: Check {
     func run(_ stage: Stage) async throws -> CheckOutcome {
         let shops = stage.shops.all
         let ids = try stage.takeProducts(Self.rounds)
-        // Connected before, so that the requests really arrive together.
+        // Connect in advance so that the requests arrive at the same time.
         var connections: [HTTPConnection] = []
         defer { for connection in connections { connection.close() } }
         for caller in 0..<Self.callers {
@@ -41,7 +41,7 @@ struct CheckSingleFlight: Check {
             ])
     }
 
-    /// - Returns: How many of the requests were answered with the product.
+    /// Requests the product on all connections concurrently and returns the number of successful responses.
     @concurrent private static func readAtOnce(_ id: Int, over connections: [HTTPConnection]) async -> Int {
         await withTaskGroup(of: Bool.self) { group in
             for connection in connections {

@@ -1,6 +1,6 @@
 import Subprocess
 
-/// (f) An instance is stopped gracefully under load.
+/// Check (f) stops an instance gracefully under load. It must exit with status 0, and no request to the other instances may fail.
 struct CheckStop: Check {
     let letter = "f"
     let name = "an instance is stopped gracefully under load"
@@ -46,7 +46,7 @@ struct CheckStop: Check {
     }
 
     private static func termination(of shop: ShopProcess) async throws -> TerminationStatus {
-        // A shop that does not end is killed, so that the wait below ends: then the status is not 0.
+        // Kill a shop that does not exit in time, so that the wait below ends. The nonzero status then fails the check.
         let killer = Task {
             try await Task.sleep(for: timeout)
             shop.kill()

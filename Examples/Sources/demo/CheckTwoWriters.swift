@@ -1,15 +1,15 @@
 import ShopAPI
 
-/// (c) Two instances save the same products at the same time: afterwards every instance answers what the database has.
+/// Check (c) saves the same products through two instances concurrently. Afterwards, every instance must return what the database contains.
 ///
-/// This fails when an instance writes its own product into the cache after it has written the database: the instance whose write the database
-/// took first can be the one that writes the cache last. `ShopRoutes` removes the cached product instead.
+/// The check would fail if an instance wrote the product to the cache after writing it to the database, because the instance that wrote to
+/// the database first could be the last to write to the cache. `ShopRoutes` invalidates the cached product instead.
 struct CheckTwoWriters: Check {
     let letter = "c"
     let name = "two instances save the same products at the same time"
     private static let products = 200
     private static let pairsAtOnce = 8
-    /// By then no near copy is left that is older than the last save (`CacheOptions.nearFor`, 1 s).
+    /// The time after which all near-cache entries from before the last save have expired. `CacheOptions.nearFor` is 1 s.
     private static let nearCopiesEnd = Duration.milliseconds(1_100)
 
     func run(_ stage: Stage) async throws -> CheckOutcome {
@@ -36,10 +36,10 @@ struct CheckTwoWriters: Check {
             figures: ["products": Double(ids.count), "wrongAnswers": Double(wrong), "keptOfFirstInstance": Double(firstWins)])
     }
 
-    /// What the first and the second instance save.
+    /// Returns the distinct stock value that writer 0 or writer 1 saves.
     private static func stock(_ writer: Int) -> Int { 2_000_000 + writer }
 
-    /// Each product by two instances in turn; the two requests leave together.
+    /// Saves each product through two instances concurrently, rotating through the instances from one product to the next.
     @concurrent private static func save(_ ids: [Int], through shops: [ShopProcess]) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for worker in 0..<pairsAtOnce {

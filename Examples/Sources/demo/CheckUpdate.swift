@@ -2,24 +2,24 @@ import NIOCore
 import NIOHTTP1
 import ShopAPI
 
-/// (b) After an update through one instance, every other instance drops its near copy and answers with the new product.
+/// Check (b) updates products through one instance. Every other instance must drop its near-cache entry and return the new product.
 ///
 /// The update does not wait for that (`Consistency.md, "Fast caches"`), so a request right after it may still get the old product.
 struct CheckUpdate: Check {
     let letter = "b"
     let name = "an update reaches every other instance"
     private static let updates = 30
-    /// Reads through every instance before the update, so that near copies exist wherever they can.
+    /// The number of reads through each instance before an update, which populate the near caches.
     private static let readsBefore = 5
-    /// A quarter of `CacheOptions.nearFor`: if an instance is not told of the update, its near copy lives longer than this.
+    /// The longest acceptable staleness. It is a quarter of `CacheOptions.nearFor`, so an instance that misses the invalidation exceeds it.
     private static let oldForMax = Duration.milliseconds(250)
     private static let patience = Duration.seconds(5)
 
-    /// The first answers of one other instance after an update.
+    /// How quickly one of the other instances reflected an update.
     private struct Seen: Sendable {
-        /// From the answer to the update to the last request that got the old product; nil when none did.
+        /// The time from the update's response to the last request that returned the old product, or nil if no request did.
         var oldFor: Duration?
-        /// From the answer to the update to the first answer that shows it; nil when none did in time.
+        /// The time from the update's response to the first response with the new product, or nil if none arrived before the timeout.
         var delay: Duration?
     }
 
@@ -53,7 +53,7 @@ struct CheckUpdate: Check {
             for _ in 0..<readsBefore { _ = try await client.product(id) }
         }
         let others = shops.filter { $0 !== writer }
-        // Connected before the update, so that the next answer comes as early as possible.
+        // Connect before the update, so that the first read follows it as closely as possible.
         let connections = try await others.asyncMap { try await HTTPConnection.open(port: try await $0.httpPort()) }
         defer { for connection in connections { connection.close() } }
 
@@ -94,7 +94,7 @@ struct CheckUpdate: Check {
 }
 
 extension Sequence {
-    /// `map` with a transformation that suspends; one element after the other.
+    /// Like `map`, but with an asynchronous transformation. The elements are processed sequentially.
     func asyncMap<Result>(_ transform: (Element) async throws -> Result) async rethrows -> [Result] {
         var results: [Result] = []
         for element in self { results.append(try await transform(element)) }

@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import UnixSignals
 
-/// Starts a cluster of shops, shows it under load, and checks what a cache cluster promises.
+/// The `demo` command. It starts a cluster of shops, displays their activity under load, and checks the cache's guarantees.
 @main
 struct Demo: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -49,7 +49,7 @@ struct Demo: AsyncParsableCommand {
         let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-demo-\(UUID().uuidString)").path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
 
-        // Whatever ends first ends the rest; the group returns when the last process has ended.
+        // The first task to finish cancels the others. The group returns once all shop processes have exited.
         let end = await withTaskGroup(of: End?.self) { group in
             let performance = Performance(demo: self, folder: folder, screen: screen, report: report)
             group.addTask {
@@ -82,7 +82,7 @@ struct Demo: AsyncParsableCommand {
         }
         report.finish(json: json)
         if report.hasFailures, exitCode == 0 { exitCode = 1 }
-        if exitCode != 1 {  // nobody reads the logs of a run that passed or was interrupted
+        if exitCode != 1 {  // Keep the logs only if a check failed and the run was not interrupted.
             try? FileManager.default.removeItem(atPath: folder)
         } else {
             FileHandle.standardError.write(Data("The logs of the instances are in \(folder)\n".utf8))

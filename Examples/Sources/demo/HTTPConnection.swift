@@ -2,14 +2,15 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// What a request was answered with.
+/// A complete HTTP response.
 struct HTTPAnswer: Sendable {
     var status: Int
     var body: ByteBuffer
-    /// False when the server closes the connection after this answer.
+    /// Whether the server keeps the connection open after this response.
     var keepsAlive: Bool
 }
 
+/// The ways in which a request on an `HTTPConnection` can fail.
 enum HTTPFailure: Error, CustomStringConvertible {
     case closed
     case timedOut
@@ -24,9 +25,10 @@ enum HTTPFailure: Error, CustomStringConvertible {
     }
 }
 
-/// One keep-alive connection to a port on loopback; one request at a time.
+/// A keep-alive HTTP connection to a loopback port that carries one request at a time.
 ///
-/// Not a general client: it must only be lean, so that the shops have the machine, and say exactly what failed.
+/// This is not a general-purpose client. It is designed to use little CPU, which leaves the machine to the shops, and to report exactly
+/// what failed.
 struct HTTPConnection: Sendable {
     private let channel: any Channel
 
@@ -44,7 +46,7 @@ struct HTTPConnection: Sendable {
         return HTTPConnection(channel: channel)
     }
 
-    /// Whether the connection is still open; it may close at any time.
+    /// Whether the connection is still open. It may close at any time.
     var isOpen: Bool { channel.isActive }
 
     func send(
@@ -52,7 +54,7 @@ struct HTTPConnection: Sendable {
     ) async throws -> HTTPAnswer {
         let answer = channel.eventLoop.makePromise(of: HTTPAnswer.self)
         let exchange = HTTPExchange(method: method, path: path, body: body, timeout: timeout, answer: answer)
-        // A write that fails before it reaches the handler, on a closed channel, must fail the answer too.
+        // On a closed channel, the write fails before it reaches the handler, so the response promise must be failed here.
         channel.writeAndFlush(exchange).whenFailure { answer.fail($0) }
         return try await answer.futureResult.get()
     }
@@ -62,7 +64,7 @@ struct HTTPConnection: Sendable {
     }
 }
 
-/// A request on its way to the handler.
+/// A request and the promise for its response, which `HTTPConnection` writes to `HTTPExchangeHandler`.
 private struct HTTPExchange: Sendable {
     var method: HTTPMethod
     var path: String
@@ -71,7 +73,7 @@ private struct HTTPExchange: Sendable {
     var answer: EventLoopPromise<HTTPAnswer>
 }
 
-/// Writes the request's parts, collects the answer's, keeps the deadline.
+/// A channel handler that writes a request, assembles the response and enforces the request's timeout.
 private final class HTTPExchangeHandler: ChannelDuplexHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundIn = HTTPExchange
@@ -90,7 +92,7 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
         let channel = context.channel
         let timeout = context.eventLoop.assumeIsolated().scheduleTask(in: exchange.timeout) { [weak self] in
             self?.fail(HTTPFailure.timedOut)
-            channel.close(promise: nil)  // the late answer must not be taken for the next request's
+            channel.close(promise: nil)  // A late response must not be mistaken for the response to the next request.
         }
         pending = Pending(answer: exchange.answer, timeout: timeout)
 

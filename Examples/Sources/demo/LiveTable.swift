@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import ShopAPI
 
-/// Once a second: what every living shop did in that second.
+/// Displays a table of each running shop's activity and refreshes it once per second.
 struct LiveTable {
     private let shops: Shops
     private let screen: Screen
@@ -17,7 +17,7 @@ struct LiveTable {
     private static let header =
         "instance   members   requests/s  failed    near %   own %  peer %  miss %   database/s    p50 ms    p99 ms"
 
-    /// Ends when cancelled.
+    /// Refreshes the table until the task is cancelled.
     mutating func run() async {
         var last = ContinuousClock.now
         while !Task.isCancelled {
@@ -64,7 +64,7 @@ struct LiveTable {
     }
 }
 
-/// A number with a fixed number of decimals.
+/// Formats a number with a fixed number of decimal places.
 func decimal(_ value: Double, _ decimals: Int) -> String {
     String(format: "%.\(decimals)f", value)
 }

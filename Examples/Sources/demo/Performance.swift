@@ -1,6 +1,6 @@
 import Foundation
 
-/// The whole run: start, traffic, table, and one check after the other.
+/// One run of the demo. It starts the shops, the traffic and the live table, and then runs the checks in sequence.
 struct Performance: Sendable {
     static let checks: [any Check] = [
         CheckSingleFlight(), CheckUpdate(), CheckTwoWriters(), CheckKill(), CheckJoin(), CheckStop(), CheckOutage(), CheckPause(),
@@ -13,7 +13,7 @@ struct Performance: Sendable {
     private let requestsPerSecond: Int
     private let warmUp: Duration
 
-    /// As many products as a shop creates, split: most for the traffic, the rest untouched until a check needs them.
+    /// The shop's 20,000 products are split in two. The traffic uses most of them, and the rest stay uncached until a check needs them.
     private static let trafficProducts = 1...18_000
     private static let checkProducts = 18_001...20_000
 
@@ -34,7 +34,7 @@ struct Performance: Sendable {
         stage = Stage(shops: shops, freeProducts: Self.checkProducts)
     }
 
-    /// Returns, or throws when there was no cluster to check, after the last process has ended.
+    /// Runs the demo and returns once all shop processes have exited. Throws if the cluster does not form.
     func run() async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
@@ -58,7 +58,7 @@ struct Performance: Sendable {
         }
     }
 
-    /// Throws only when the run is being ended: then the check has no result of its own.
+    /// Runs one check and turns its errors into a failed result. Throws only on cancellation, in which case the check has no result.
     private func result(of check: any Check) async throws -> CheckResult {
         do {
             let outcome = try await check.run(stage)

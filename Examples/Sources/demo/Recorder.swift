@@ -1,9 +1,9 @@
 import Histogram
 import Synchronization
 
-/// What the traffic saw of one shop. Written by many callers, read by the table and the checks.
+/// Records the outcomes and latencies of the requests to one shop. The traffic's callers write to it, and the table and the checks read it.
 final class Recorder: Sendable {
-    /// Since the last `takeInterval`.
+    /// The statistics since the last call to `takeInterval`.
     struct Interval {
         var requests = 0
         var failures = 0
@@ -11,18 +11,18 @@ final class Recorder: Sendable {
         var millisecondsP99 = 0.0
     }
 
-    /// Since the start.
+    /// The statistics since the shop started.
     struct Totals: Sendable {
         var requests = 0
         var failures = 0
-        /// The first ones, for the message; bounded.
+        /// The reasons for the first few failures, which checks include in their descriptions.
         var reasons: [String] = []
     }
 
     private struct State {
         var interval = Interval()
         var totals = Totals()
-        // Microseconds, up to a minute, to 1 %.
+        // Latencies are in microseconds, up to one minute, with a precision of 1 %.
         var latencies = Histogram<UInt32>(highestTrackableValue: 60_000_000, numberOfSignificantValueDigits: .two)
     }
 

@@ -1,18 +1,18 @@
 import Synchronization
 
-/// What one check found.
+/// The result of one check as it appears in the report and in the JSON output.
 struct CheckResult: Encodable, Sendable {
-    /// Letter of the check.
+    /// The letter that identifies the check.
     var check: String
     var name: String
     var passed: Bool
-    /// The figures in words, or why the check could not be made.
+    /// A human-readable summary of the measurements, or the reason why the check could not run.
     var detail: String
-    /// The same figures to read by machine; the unit ends the name.
+    /// The same measurements in machine-readable form. A name includes the unit, if there is one.
     var figures: [String: Double]
 }
 
-/// The checks of a run, in order, as far as they have been made.
+/// Collects the results of the checks in the order in which they finish, and prints them.
 final class Report: Sendable {
     private let screen: Screen
     private let results = Mutex<[CheckResult]>([])
@@ -36,7 +36,7 @@ final class Report: Sendable {
 
     var hasFailures: Bool { results.withLock { $0.contains { !$0.passed } } }
 
-    /// Prints the summary, or with `json` one object per check.
+    /// Prints the summary or, if `json` is true, one JSON object per check.
     func finish(json: Bool) {
         let results = results.withLock { $0 }
         if json {

@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// Standard output: messages above, on a terminal with a table below that is redrawn in place.
+/// Manages the demo's standard output. On a terminal, messages scroll above a table that is redrawn in place.
 final class Screen: Sendable {
     private let isTerminal: Bool
     private let isSilent: Bool
@@ -9,13 +9,13 @@ final class Screen: Sendable {
     private let linesSinceHeader = Mutex(Screen.linesPerHeader)
     private static let linesPerHeader = 30
 
-    /// - Parameter isSilent: Print objects only.
+    /// - Parameter isSilent: Whether to suppress everything except JSON objects.
     init(isSilent: Bool) {
         self.isSilent = isSilent
         isTerminal = isatty(STDOUT_FILENO) == 1
     }
 
-    /// A message that stays.
+    /// Prints a permanent message above the table.
     func say(_ message: String) {
         guard !isSilent else { return }
         table.withLock { table in
@@ -24,7 +24,7 @@ final class Screen: Sendable {
         }
     }
 
-    /// Replaces the table on a terminal; prints its lines otherwise, the header now and then.
+    /// Redraws the table on a terminal. Otherwise, prints the rows and repeats the header periodically.
     func show(header: String, _ lines: [String]) {
         guard !isSilent else { return }
         table.withLock { table in
@@ -38,17 +38,17 @@ final class Screen: Sendable {
             }
             let width = width()
             let old = table
-            table = ([header] + lines).map { String($0.prefix(width)) }  // a line that wraps would break the redrawing
+            table = ([header] + lines).map { String($0.prefix(width)) }  // A wrapped line would break the redrawing.
             write(erasing(old) + joined(table))
         }
     }
 
-    /// Leaves the table where it is; the next message goes below it.
+    /// Leaves the current table on the screen, so that the next message appears below it.
     func keepTable() {
         table.withLock { $0 = [] }
     }
 
-    /// One JSON object on a line of its own; printed in silence, too.
+    /// Prints an object as one line of JSON, even in silent mode.
     func print(object: some Encodable) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
@@ -71,7 +71,7 @@ final class Screen: Sendable {
     }
 
     private func write(_ text: String) {
-        // A reader that went away must not stop the run: the processes still have to be ended.
+        // Ignore a closed pipe, because the demo must keep running to stop its child processes.
         try? FileHandle.standardOutput.write(contentsOf: Data(text.utf8))
     }
 }

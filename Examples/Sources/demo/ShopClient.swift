@@ -4,7 +4,7 @@ import NIOFoundationCompat
 import NIOHTTP1
 import ShopAPI
 
-/// An answer that the demo did not expect.
+/// The error for an HTTP response with an unexpected status or body.
 struct UnexpectedAnswer: Error, CustomStringConvertible {
     var request: String
     var status: Int
@@ -12,7 +12,7 @@ struct UnexpectedAnswer: Error, CustomStringConvertible {
     var description: String { "\(request) was answered with \(status): \(text.prefix(200))" }
 }
 
-/// Asks one shop, over one connection that is opened when needed. For one task at a time.
+/// A client for one shop's HTTP API. It opens a single connection on demand and must be used by only one task at a time.
 final class ShopClient {
     let shop: ShopProcess
     private var connection: HTTPConnection?
@@ -29,7 +29,7 @@ final class ShopClient {
         try await answer(.GET, "/products/\(id)", as: Product.self)
     }
 
-    /// As the database has it, past all caches.
+    /// Reads a product directly from the database, bypassing the cache.
     func storedProduct(_ id: Int) async throws -> Product {
         try await answer(.GET, "/database/\(id)", as: Product.self)
     }
@@ -47,7 +47,7 @@ final class ShopClient {
         try await answer(.GET, "/cache/\(id)", as: ShopExplanation.self)
     }
 
-    /// The cached product is over its time to live from now on.
+    /// Makes the cached product expire immediately.
     func expire(_ id: Int) async throws {
         let answer = try await send(.POST, "/cache/\(id)/expire", timeout: .seconds(5))
         guard answer.status == 204 else {
@@ -68,12 +68,12 @@ final class ShopClient {
         try await answer(.GET, "/views/\(id)/cache", as: ShopExplanation.self)
     }
 
-    /// How often this shop read each of these products from the database.
+    /// Returns how often this shop read each of the products from the database.
     func queries(_ ids: ClosedRange<Int>) async throws -> [Int: Int] {
         try await answer(.GET, "/stats/queries?first=\(ids.lowerBound)&last=\(ids.upperBound)", as: ShopQueries.self).byProduct
     }
 
-    /// Whether the shop says it may get traffic.
+    /// Returns whether the shop reports that it is ready for traffic.
     func isReady() async -> Bool {
         (try? await send(.GET, "/readyz", timeout: .seconds(1)))?.status == 200
     }

@@ -5,10 +5,10 @@ import Subprocess
 import Synchronization
 import SystemPackage
 
-/// One `shop` process that the demo started.
+/// A `shop` child process of the demo.
 ///
-/// It ends when the task in `run` is cancelled: SIGTERM, then SIGKILL. When the demo itself is killed, the kernel closes the
-/// pipe to its standard input, and the shop stops by itself (`--exit-with-parent`).
+/// Cancelling the task that called `run` stops the process with SIGTERM, followed by SIGKILL if necessary. If the demo itself is killed,
+/// the kernel closes the pipe to the shop's standard input and the shop stops by itself (`--exit-with-parent`).
 final class ShopProcess: Sendable {
     struct EndedEarly: Error, CustomStringConvertible {
         var name: String
@@ -17,7 +17,7 @@ final class ShopProcess: Sendable {
         var description: String { "\(name) ended while it was needed (\(status)); its log is \(log)" }
     }
 
-    /// What all shops of a run share.
+    /// The settings that all shops of a run share.
     struct Settings: Sendable {
         var executable: String
         var database: String
@@ -27,7 +27,7 @@ final class ShopProcess: Sendable {
     }
 
     let name: String
-    /// Address of its cache peer, as the other shops know it.
+    /// The address at which the other shops reach this shop's cache peer.
     let peer: String
     let recorder = Recorder()
     var log: String { "\(settings.logFolder)/\(name).log" }
@@ -47,7 +47,7 @@ final class ShopProcess: Sendable {
         var isRetired = false
     }
 
-    /// - Parameter peers: Addresses of the cache peers to ask for the cluster; its own may be among them.
+    /// - Parameter peers: The addresses of the seed peers, which may include this shop's own address.
     init(name: String, peerPort: Int, peers: [String], settings: Settings) {
         self.name = name
         self.peerPort = peerPort
@@ -59,11 +59,11 @@ final class ShopProcess: Sendable {
         ended = loop.makePromise()
     }
 
-    /// Starts the process and returns when it has ended. Must be called exactly once, or `abandon` instead.
+    /// Starts the process and returns when it has exited. Call either this method or `abandon`, exactly once.
     func run() async {
         do {
             var options = PlatformOptions()
-            options.processGroupID = 0  // Ctrl-C goes to the demo alone, which then stops its shops in its own order
+            options.processGroupID = 0  // Deliver Ctrl-C only to the demo, which then stops the shops in its own order.
             options.teardownSequence = [.gracefulShutDown(allowedDurationToNextStep: .seconds(5))]
             let log = try FileDescriptor.open(
                 FilePath(log), .writeOnly, options: [.create, .append, .closeOnExec], permissions: .ownerReadWrite)
@@ -90,7 +90,7 @@ final class ShopProcess: Sendable {
         }
     }
 
-    /// Instead of `run`, when it will not be called: nobody waits for the process then.
+    /// Fails the promises of a process that will never be started, so that no task waits for it forever.
     func abandon() {
         listening.fail(CancellationError())
         ended.fail(CancellationError())
@@ -108,40 +108,40 @@ final class ShopProcess: Sendable {
         ]
     }
 
-    /// The port in `listening http=127.0.0.1:8080 peer=127.0.0.1:7600 admin=127.0.0.1:7601`.
+    /// Parses the HTTP port from a line such as `listening http=127.0.0.1:8080 peer=127.0.0.1:7600 admin=127.0.0.1:7601`.
     private static func httpPort(in line: String) -> Int? {
         guard line.hasPrefix("listening http=") else { return nil }
         return line.split(separator: " ")[1].split(separator: ":").last.flatMap { Int($0) }
     }
 
-    /// The HTTP port, as soon as the shop answers on it.
+    /// Waits until the shop is listening and returns its HTTP port.
     func httpPort() async throws -> Int {
         try await listening.futureResult.get()
     }
 
-    /// Of its cache's admin page, as `host:port`; nil before it answers.
+    /// The address of the cache's admin page as `host:port`, or nil if the shop is not listening yet.
     var adminAddress: String? { state.withLock { $0.adminAddress } }
 
-    /// Whether it has answered yet; `httpPort` waits for that.
+    /// Whether the shop has started listening. Use `httpPort` to wait for that.
     var isListening: Bool { state.withLock { $0.isListening } }
 
-    /// How the process ended, when it has.
+    /// Waits for the process to exit and returns its termination status.
     func termination() async throws -> TerminationStatus {
         try await ended.futureResult.get()
     }
 
-    /// Whether callers may send it requests.
+    /// Whether the traffic generator may send requests to this shop.
     var takesTraffic: Bool { state.withLock { !$0.isRetired } }
 
-    /// Whether it was told to stop.
+    /// Whether the shop has been sent SIGTERM.
     var isStopping: Bool { state.withLock { $0.isStopping } }
 
-    /// SIGKILL; no requests are sent to it any more.
+    /// Sends SIGKILL and stops the traffic to this shop.
     func kill() {
         signal(SIGKILL) { $0.isRetired = true }
     }
 
-    /// SIGTERM; requests go on until one of them fails.
+    /// Sends SIGTERM. Each caller keeps sending requests until one of them fails.
     func terminate() {
         signal(SIGTERM) { $0.isStopping = true }
     }

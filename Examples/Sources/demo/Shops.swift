@@ -4,7 +4,7 @@ import NIOPosix
 import ShopAPI
 import Synchronization
 
-/// The shops of a run, and the tasks that belong to each: its process and its traffic.
+/// Manages the shops of a demo run, including the tasks that run each shop's process and its traffic.
 final class Shops: Sendable {
     private let settings: ShopProcess.Settings
     private let traffic: Traffic
@@ -14,7 +14,7 @@ final class Shops: Sendable {
 
     private struct State {
         var living: [ShopProcess] = []
-        /// Made, but not taken up by `run` yet.
+        /// The shops that have been created but that `run` has not launched yet.
         var waiting: [ShopProcess] = []
         var count = 0
         var isClosed = false
@@ -26,7 +26,7 @@ final class Shops: Sendable {
         (starts, startsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingOldest(16))
     }
 
-    /// Runs the processes that `start` makes, and their traffic. Ends when cancelled, after the last process has ended.
+    /// Runs the processes that `start` creates, along with their traffic. After cancellation, it returns once all processes have exited.
     func run() async {
         await withDiscardingTaskGroup { group in
             for await shop in starts {
@@ -43,13 +43,13 @@ final class Shops: Sendable {
         }
     }
 
-    /// From now on the database of all shops answers with errors.
+    /// Makes the database queries of all shops fail until the returned outage is ended.
     func breakDatabase() throws -> BrokenDatabase { try BrokenDatabase(settings.database) }
 
-    /// The ones that should answer, in the order in which they were started.
+    /// The shops that are expected to be running, in the order in which they were started.
     var all: [ShopProcess] { state.withLock { $0.living } }
 
-    /// Starts `count` more shops, which know each other and the living ones. Does not wait for them.
+    /// Starts `count` more shops, seeded with each other and with the running shops. It does not wait for them to become ready.
     func start(_ count: Int) async throws -> [ShopProcess] {
         let ports = try await FreePorts.reserve(count)
         let peers = all.map(\.peer) + ports.map { "127.0.0.1:\($0)" }
@@ -66,13 +66,14 @@ final class Shops: Sendable {
         }
     }
 
-    /// No longer counts it among the living.
+    /// Removes a shop from `all` without stopping its process.
     func remove(_ shop: ShopProcess) {
         state.withLock { $0.living.removeAll { $0 === shop } }
     }
 
-    /// Waits until every living shop sees exactly as many members as there are living shops, and, if wanted, says it is ready.
-    /// - Returns: The time it took.
+    /// Waits until every running shop sees exactly as many members as there are running shops and, if `ready` is true, reports that it is
+    /// ready.
+    /// - Returns: The time spent waiting.
     func untilOneCluster(ready: Bool = true, timeout: Duration = .seconds(20)) async throws -> Duration {
         let shops = all
         let start = ContinuousClock.now
@@ -116,9 +117,9 @@ final class Shops: Sendable {
     }
 }
 
-/// Ports of loopback that were free a moment ago.
+/// Finds loopback ports for new shops. The ports were free a moment ago, but another process could still take them.
 enum FreePorts {
-    /// The kernel chooses; all are held at once, so that they differ.
+    /// Lets the kernel pick `count` ports. All of them are bound at the same time so that they are distinct.
     static func reserve(_ count: Int) async throws -> [Int] {
         var channels: [any Channel] = []
         var ports: [Int] = []

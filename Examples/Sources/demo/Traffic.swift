@@ -2,10 +2,10 @@ import NIOCore
 import NIOHTTP1
 import Synchronization
 
-/// Reads products from all living shops at a fixed total rate, with a Zipf distribution over the products.
+/// The background load generator. It reads products from all running shops at a fixed total rate, following a Zipf distribution.
 ///
-/// Every caller has one connection to one shop and one request at a time. A shop that is slow gets fewer requests than
-/// planned, and its callers catch up to at most one second later.
+/// Each caller has one connection to one shop and sends one request at a time. A slow shop receives fewer requests than planned, because
+/// its callers make up for at most one second of backlog.
 final class Traffic: Sendable {
     private let zipf: Zipf
     private let seed: UInt64
@@ -13,7 +13,7 @@ final class Traffic: Sendable {
     private let callersPerShop: Int
     private let shopsDriven = Mutex(0)
 
-    /// One request in so many asks for several products at once.
+    /// One in this many requests reads several products at once.
     private static let manyEvery = 20
     private static let manyCount = 10
 
@@ -24,7 +24,7 @@ final class Traffic: Sendable {
         self.callersPerShop = callersPerShop
     }
 
-    /// Drives one shop from when it says it is ready until it is retired or the task is cancelled.
+    /// Sends traffic to one shop, starting when it is ready and ending when it is retired or the task is cancelled.
     @concurrent func drive(_ shop: ShopProcess) async {
         guard let port = try? await shop.httpPort() else { return }
         let client = ShopClient(shop)
@@ -40,7 +40,7 @@ final class Traffic: Sendable {
         shopsDriven.withLock { $0 -= 1 }
     }
 
-    /// Time between two requests of one caller: the total rate stays the same while shops come and go.
+    /// The interval between one caller's requests. It is adjusted so that the total rate stays constant as shops start and stop.
     private var pause: Duration {
         let callers = callersPerShop * max(1, shopsDriven.withLock { $0 })
         return .seconds(1) * callers / requestsPerSecond
@@ -50,7 +50,7 @@ final class Traffic: Sendable {
         var generator = SeededGenerator(seed: seed &+ UInt64(port) &* 1_000 &+ UInt64(caller))
         var connection: HTTPConnection?
         defer { connection?.close() }
-        // Callers start spread over one pause, not all at once.
+        // Stagger the callers' first requests over one interval.
         var due = ContinuousClock.now + pause * Double.random(in: 0..<1, using: &generator)
         var count = 0
         while shop.takesTraffic && !Task.isCancelled {
@@ -65,7 +65,7 @@ final class Traffic: Sendable {
                     do {
                         open = try await HTTPConnection.open(port: port)
                     } catch  where shop.isStopping {
-                        return  // no request was lost: this is how a load balancer sees that the instance is gone
+                        return  // No request was lost. A refused connection is how a load balancer learns that the instance is gone.
                     }
                     connection = open
                 }
@@ -84,7 +84,7 @@ final class Traffic: Sendable {
         }
     }
 
-    /// One read; an answer is a success only when it shows the first product asked for.
+    /// Sends one read request. It succeeds only if the response contains the first of the requested products.
     private func request(_ ids: [Int], on connection: HTTPConnection, recorder: Recorder) async throws {
         let path =
             ids.count == 1 ? "/products/\(ids[0])" : "/products?ids=" + ids.map { String($0) }.joined(separator: ",")

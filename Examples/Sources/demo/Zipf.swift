@@ -1,8 +1,8 @@
 import Foundation
 
-/// Random source with a seed: the same seed gives the same traffic.
+/// A seeded random number generator, which makes the traffic reproducible.
 ///
-/// SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators", 2014).
+/// The algorithm is SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators", 2014).
 struct SeededGenerator: RandomNumberGenerator, Sendable {
     private var state: UInt64
 
@@ -19,16 +19,16 @@ struct SeededGenerator: RandomNumberGenerator, Sendable {
     }
 }
 
-/// Exact Zipf distribution over a list of ids: the id of rank k is drawn with a probability proportional to 1 / k^exponent.
+/// An exact Zipf distribution from which the traffic draws product IDs. The ID of rank k has a probability proportional to 1 / k^exponent.
 ///
-/// The cumulative sums are kept and searched, no approximation: 8 bytes per id and O(log n) per draw.
+/// It searches a table of cumulative sums instead of approximating, which costs 8 bytes per ID and O(log n) per draw.
 struct Zipf: Sendable {
     private let ids: [Int]
     private let cumulative: [Double]
 
     /// - Parameters:
-    ///   - ids: What to draw from, not empty. Ranks are given to them in a random order, so that neighbours are not alike.
-    ///   - exponent: 0 is uniform; web traffic is near 1.
+    ///   - ids: The IDs to draw from. Ranks are assigned in random order, so that adjacent IDs do not have similar popularity.
+    ///   - exponent: The skew of the distribution. An exponent of 0 is uniform, and web traffic is typically close to 1.
     init(ids: ClosedRange<Int>, exponent: Double, seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
         self.ids = ids.shuffled(using: &generator)
@@ -46,7 +46,7 @@ struct Zipf: Sendable {
         let wanted = Double.random(in: 0..<cumulative[cumulative.count - 1], using: &generator)
         var low = 0
         var high = cumulative.count - 1
-        while low < high {  // the first rank whose cumulative sum is above the drawn number
+        while low < high {  // Find the first rank whose cumulative sum exceeds the drawn number.
             let middle = (low + high) / 2
             if cumulative[middle] > wanted { high = middle } else { low = middle + 1 }
         }

@@ -1,7 +1,8 @@
 import Hummingbird
 import PeerCache
 
-/// Debug builds without `CACHE_PEERS` find each other on one machine. All others need the secret and the addresses, and do not start without them.
+/// Builds the peer's configuration from the environment. Debug builds without `CACHE_PEERS` find each other on the local machine. In all
+/// other cases, the secret and the peer addresses are required, and the application does not start without them.
 func cacheConfiguration() throws -> CachePeerConfiguration {
     let environment = Environment()
     #if DEBUG

@@ -6,7 +6,7 @@ struct Product: ResponseCodable {
     var name: String
 }
 
-/// Stands for the database that the application has already: a file with a name in each line, which all instances read. Tells when it is asked.
+/// A stand-in for the application's existing database. All instances share one file with a product name per line, and each query is logged.
 actor Database {
     private let file = URL(filePath: "products.txt")
 

@@ -2,7 +2,8 @@ import Hummingbird
 
 struct User: ResponseCodable { var name: String }
 
-/// Stands for the login that the application has already, with whatever storage for its sessions. hummingbird-auth has more.
+/// A stand-in for the application's existing login routes, which work with any session storage. See hummingbird-auth for a complete
+/// solution.
 func addLogin(to router: Router<BasicRequestContext>, _ sessions: some PersistDriver) {
     router.post("login") { request, _ in
         let id = (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 36) }.joined(separator: "-")

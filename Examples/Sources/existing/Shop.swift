@@ -2,7 +2,8 @@ import Hummingbird
 import PeerCache
 import PeerCacheHummingbird
 
-/// The page "Into an existing application": a shop after all of its steps. Start it several times, each with a port of its own: `PORT=8081 existing`.
+/// The finished shop from the page "Into an existing application". Start several instances on different ports, for example with `PORT=8081
+/// existing`.
 @main
 struct Shop {
     static func main() async throws {

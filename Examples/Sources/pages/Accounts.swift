@@ -1,6 +1,6 @@
 import Hummingbird
 
-/// Who is logged in. Each instance knows it, whichever one has seen the login.
+/// The login routes. Sessions are shared, so every instance recognizes a user regardless of which one handled the login.
 struct Accounts<Storage: PersistDriver>: Sendable {
     struct User: ResponseCodable { var name: String }
 
@@ -12,7 +12,7 @@ struct Accounts<Storage: PersistDriver>: Sendable {
             guard let name = request.uri.queryParameters["name"] else {
                 throw HTTPError(.badRequest, message: "Say who you are: /login?name=Ada")
             }
-            // 256 random bits, which nobody guesses.
+            // The session ID has 256 random bits, so it cannot be guessed.
             let id = (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 36) }.joined(separator: "-")
             try await sessions.create(key: id, value: User(name: String(name)), expires: .seconds(3_600))
             var response = Response(status: .noContent)

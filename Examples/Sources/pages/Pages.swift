@@ -2,7 +2,7 @@ import Hummingbird
 import PeerCache
 import PeerCacheHummingbird
 
-/// A small site with sessions and cached pages. Start it several times, each with a port of its own: `PORT=8081 pages`.
+/// A small website with sessions and cached pages. Start several instances on different ports, for example with `PORT=8081 pages`.
 @main
 struct Pages {
     static func main() async throws {
@@ -15,7 +15,7 @@ struct Pages {
         articles.get { _, _ in try await page(title: "Articles") }
         articles.get(":id") { _, context in try await page(title: "Article \(context.parameters.require("id", as: Int.self))") }
 
-        // What a page costs that nobody has to make: `Examples/measure-pages` compares the two.
+        // A prebuilt page is the baseline with which `Examples/measure-pages` compares the cached pages.
         let constant = html(title: "Constant", text: text)
         router.get("constant") { _, _ in constant }
 
@@ -23,7 +23,7 @@ struct Pages {
         try await Application(router: router, configuration: .init(address: .hostname(port: port)), services: [peer]).runService()
     }
 
-    /// Takes its time, as databases and templates do.
+    /// Renders a page with a delay that simulates database queries and template rendering.
     private static func page(title: String) async throws -> Response {
         try await Task.sleep(for: .milliseconds(200))
         var response = html(title: title, text: text)

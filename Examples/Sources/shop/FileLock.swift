@@ -6,7 +6,7 @@ import Glibc
 import Musl
 #endif
 
-/// A lock between processes. The kernel releases it when its holder dies.
+/// An inter-process lock that keeps several shops from creating the database at once. The kernel releases it if its holder dies.
 enum FileLock {
     struct TimedOut: Error, CustomStringConvertible {
         let path: String
@@ -14,7 +14,7 @@ enum FileLock {
         var description: String { "\(path) is still locked by another process after \(timeout)" }
     }
 
-    /// Runs `body` while this process alone holds the lock file, which is created when missing and stays.
+    /// Runs `body` while holding an exclusive lock on the file. The file is created if necessary and is never deleted.
     static func with<Result>(path: String, timeout: Duration, _ body: () async throws -> Result) async throws -> Result {
         let descriptor = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0o644)
         guard descriptor >= 0 else { throw CocoaError(.fileWriteUnknown, userInfo: [NSFilePathErrorKey: path]) }

@@ -1,9 +1,9 @@
 import Foundation
 
-/// Ends this process when the one that started it is gone.
+/// Terminates this process when its parent process exits.
 enum ParentWatch {
-    /// Reads standard input until it ends: the kernel closes the pipe's other end with the parent, however the parent died.
-    /// Then asks for a graceful stop, and ends the process when that takes longer than five seconds.
+    /// Starts a thread that reads standard input until EOF, which the kernel signals no matter how the parent dies. The thread then
+    /// requests a graceful shutdown and forces an exit if that takes longer than five seconds.
     static func start() {
         let thread = Thread {
             var byte: UInt8 = 0

@@ -1,10 +1,10 @@
 import PeerCache
 import ShopAPI
 
-// The only file that reads the library's snapshot and explanation: it turns them into what the shop answers.
+// This file converts PeerCache's snapshots and key explanations into the shop's response types.
 
 extension CachePeer {
-    /// Counters of one cache and the members, as `GET /stats` shows them.
+    /// Returns the cluster members and the counters of one cache for `GET /stats`.
     func statistics(cache name: String, store: ProductStore) -> ShopStatistics {
         let snapshot = self.snapshot()
         var cache = ShopStatistics.Cache()
@@ -22,7 +22,7 @@ extension CachePeer {
             isReady: readiness.isReady, cache: cache, databaseQueries: store.queryCount, productCount: store.productCount)
     }
 
-    /// The address that other peers dial, as soon as the peer listens; "none" when it does not within ten seconds.
+    /// Waits until the peer is listening and returns the address that other peers connect to. Returns "none" after ten seconds.
     func listeningAddress() async -> String {
         for _ in 0..<1_000 {
             if let address { return address }
@@ -33,7 +33,7 @@ extension CachePeer {
 }
 
 extension Cache where Key == Int {
-    /// Where a product or its view counter lives, as `GET /cache/:id` shows it.
+    /// Describes where a product or its view counter is cached, in the format of `GET /cache/:id`.
     func explanation(of id: Int, members: [PeerSnapshot.Member]) async throws -> ShopExplanation {
         let found = try await explain(id)
         let addresses = Dictionary(members.map { ($0.id, $0.address) }, uniquingKeysWith: { first, _ in first })

@@ -1,6 +1,6 @@
 import ShopAPI
 
-/// Makes the shop's products from a seed: the same seed gives the same products, on every machine.
+/// Generates the shop's sample products. The same seed produces the same products on every machine.
 struct ProductGenerator {
     private var state: UInt64
 
@@ -18,14 +18,14 @@ struct ProductGenerator {
     }
 
     private mutating func number(below bound: Int) -> Int {
-        Int(next() % UInt64(bound))  // the bias of the remainder does not matter for sample data
+        Int(next() % UInt64(bound))  // Modulo bias does not matter for sample data.
     }
 
     private mutating func word(_ words: [String]) -> String {
         words[number(below: words.count)]
     }
 
-    /// The product with this id. Ids must be asked for in ascending order from 1, because the generator moves on.
+    /// Generates the product with the given ID. Request IDs in ascending order from 1, because each call advances the generator.
     mutating func product(id: Int) -> Product {
         let thing = word(Self.things)
         let material = word(Self.materials)

@@ -3,34 +3,34 @@ import GRDB
 import ShopAPI
 import Synchronization
 
-/// What a database that is down answers. Tests and the demo put the file `<database>.down` there.
+/// The error that queries throw during a simulated outage. Tests and the demo cause one by creating the file `<database>.down`.
 struct DatabaseDown: Error {}
 
-/// The shop's database, and the count of reads of it.
+/// The shop's SQLite database, which also counts the queries that it serves.
 ///
-/// The delay before each read stands for a database that is farther away than a local file, so that several callers
-/// are really waiting for the same product at once.
+/// Each read is delayed to simulate a remote database, so that several callers really do wait for the same product at the same time.
 final class ProductStore: Sendable {
     private let pool: DatabasePool
     private let queryDelay: Duration
-    /// As long as this file exists, the database answers with an error.
+    /// The path of the outage marker. Product queries fail while this file exists.
     private let sign: String
     private let queries: Mutex<Queries>
     let productCount: Int
 
     private struct Queries {
         var total = 0
-        /// Index is the product id. Products that were added later count in `total` only, which keeps this bounded.
+        /// The query counts, indexed by product ID. Products that were added later count only towards `total`, which keeps the array
+        /// bounded.
         var byProduct: [Int]
     }
 
-    /// Opens the database; creates it first, with all products, when there is none. Several processes may do so at once.
+    /// Opens the database, creating and populating it if it does not exist. Several processes may call this concurrently.
     static func open(path: String, productCount: Int, queryDelay: Duration) async throws -> ProductStore {
         try await FileLock.with(path: path + ".lock", timeout: .seconds(60)) {
             var configuration = Configuration()
-            configuration.busyMode = .timeout(10)  // seconds; other processes write to the same file
+            configuration.busyMode = .timeout(10)  // Wait up to 10 seconds, because other processes write to the same file.
             configuration.prepareDatabase { database in
-                // In WAL mode a crash of the process loses nothing; of the machine, at most the last writes.
+                // In WAL mode, a process crash loses nothing, and a machine crash loses at most the latest writes.
                 try database.execute(sql: "PRAGMA synchronous = NORMAL")
             }
             let pool = try DatabasePool(path: path, configuration: configuration)
@@ -50,7 +50,7 @@ final class ProductStore: Sendable {
         self.queries = Mutex(Queries(byProduct: Array(repeating: 0, count: productCount + 1)))
     }
 
-    /// One transaction, so that a process that dies halfway leaves nothing behind.
+    /// Creates the tables and products. This runs in one transaction, so a process that dies halfway leaves no partial database behind.
     private static func createIfNeeded(_ database: Database, productCount: Int) throws {
         guard try !database.tableExists("settings") else { return }
         try database.execute(
@@ -67,7 +67,7 @@ final class ProductStore: Sendable {
         try database.execute(sql: "INSERT INTO settings VALUES ('productCount', ?)", arguments: [productCount])
     }
 
-    /// The product, or nil when there is none. Counts as one query, whatever comes of it.
+    /// Returns the product, or nil if it does not exist. Every call counts as one query, even if it fails.
     func product(_ id: Int) async throws -> Product? {
         queries.withLock {
             $0.total += 1
@@ -85,8 +85,8 @@ final class ProductStore: Sendable {
         }
     }
 
-    /// Writes a product, new or not.
-    /// - Returns: Whether it is new.
+    /// Inserts or replaces a product.
+    /// - Returns: Whether the product is new.
     func save(_ product: Product) async throws -> Bool {
         try await pool.write { database in
             let known = try Bool.fetchOne(database, sql: "SELECT EXISTS (SELECT 1 FROM products WHERE id = ?)", arguments: [product.id])
@@ -96,7 +96,7 @@ final class ProductStore: Sendable {
     }
 
     /// Deletes a product.
-    /// - Returns: Whether there was one.
+    /// - Returns: Whether the product existed.
     func delete(_ id: Int) async throws -> Bool {
         try await pool.write { database in
             try database.execute(sql: "DELETE FROM products WHERE id = ?", arguments: [id])
@@ -111,15 +111,15 @@ final class ProductStore: Sendable {
         ])
     }
 
-    /// Whether the database answers. Not counted as a query.
+    /// Returns whether the database responds. This does not count as a query.
     func isReachable() async -> Bool {
         (try? await pool.read { try Int.fetchOne($0, sql: "SELECT 1") }) == 1
     }
 
-    /// Reads of products since the start.
+    /// The number of product queries since startup.
     var queryCount: Int { queries.withLock { $0.total } }
 
-    /// Reads by product, for those in `ids` that were read at all.
+    /// Returns the query count of each product in `ids` that has been read at least once.
     func queryCounts(in ids: ClosedRange<Int>) -> [Int: Int] {
         queries.withLock { queries in
             var counts: [Int: Int] = [:]

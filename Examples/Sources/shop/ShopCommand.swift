@@ -7,7 +7,8 @@ import ServiceLifecycle
 import ShopAPI
 import UnixSignals
 
-/// One instance of a small web shop: Hummingbird in front, SQLite behind, and PeerCache linked in between.
+/// The `shop` command, which runs one instance of a small web shop. It serves HTTP with Hummingbird, stores products in SQLite and caches
+/// them with an embedded PeerCache peer.
 @main
 struct ShopCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -31,7 +32,7 @@ struct ShopCommand: AsyncParsableCommand {
         let store = try await ProductStore.open(
             path: settings.database, productCount: settings.productCount, queryDelay: settings.queryDelay)
         let peer = try CachePeer(configuration: settings.peerConfiguration(logger: logger))
-        // While the database is down, products of the last hour are still shown.
+        // If the database is down, keep serving products for up to an hour after they expire.
         let options = CacheOptions(ttl: .seconds(300), copies: 2, staleFor: .seconds(3_600))
         let cache = peer.cache(ShopRoutes.cacheName, key: Int.self, value: Product.self, options: options) { id in
             try await store.product(id)
@@ -50,8 +51,9 @@ struct ShopCommand: AsyncParsableCommand {
             },
             logger: logger)
 
-        // Stopped in reverse order: the server answers its last requests while the peer still works. A service that ends, with or without an
-        // error, stops the others in that order, too; by default it would cancel them, and the peer would hand nothing over.
+        // Services stop in reverse order, so the peer is still running while the server answers its last requests. If one service ends,
+        // with or without an error, the others shut down gracefully in the same order. By default they would be cancelled, and the peer
+        // could not hand off its entries.
         let services = [peer as any Service, server].map {
             ServiceGroupConfiguration.ServiceConfiguration(
                 service: $0, successTerminationBehavior: .gracefullyShutdownGroup, failureTerminationBehavior: .gracefullyShutdownGroup)

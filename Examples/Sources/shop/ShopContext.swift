@@ -4,7 +4,8 @@ import Logging
 import NIOCore
 import ShopAPI
 
-/// Hummingbird's context with a smaller limit for bodies (a product is a few hundred bytes) and JSON that people can compare.
+/// The shop's request context. It lowers the body size limit, because a product is only a few hundred bytes, and sorts JSON keys so that
+/// responses are easy to compare.
 struct ShopContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     var maxUploadSize: Int { 64 * 1024 }
@@ -19,7 +20,7 @@ struct ShopContext: RequestContext {
     }
 }
 
-/// The body of `PUT /products/:id`: all fields; the id may be left out, because the path has it.
+/// The body of `PUT /products/:id`. All fields are required except the ID, which is already in the path.
 struct ProductBody: Decodable {
     var id: Int?
     var name: String
@@ -42,7 +43,7 @@ struct ProductBody: Decodable {
     }
 }
 
-/// Turns an error that no route expected into an answer that says what failed; without it, the body would be empty.
+/// Middleware that turns an unexpected error into a response that describes it. Without this, the response body would be empty.
 struct ErrorAnswers: RouterMiddleware {
     func handle(
         _ request: Request, context: ShopContext, next: @concurrent (Request, ShopContext) async throws -> Response

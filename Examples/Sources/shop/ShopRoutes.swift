@@ -8,8 +8,8 @@ extension ShopQueries: ResponseEncodable {}
 extension ShopExplanation: ResponseEncodable {}
 extension ShopViews: ResponseEncodable {}
 
-/// The HTTP face of one instance. Reads go through the cache. Writes go to the database; when that has committed them, the cached product is
-/// removed, and the next read loads the new one.
+/// The HTTP routes of one instance. Reads go through the cache. A write commits to the database and then invalidates the cached product, so
+/// the next read loads the new version.
 struct ShopRoutes: Sendable {
     static let cacheName = "products"
     static let idsPerRequestMax = 500
@@ -47,7 +47,7 @@ struct ShopRoutes: Sendable {
         return product
     }
 
-    /// The known ones of the ids asked for, in the order asked for.
+    /// Returns the requested products in request order, skipping those that do not exist.
     private func getMany(_ request: Request) async throws -> [Product] {
         guard let text = request.uri.queryParameters["ids"], !text.isEmpty else {
             throw HTTPError(.badRequest, message: "Say which products: /products?ids=1,2,3.")
@@ -60,9 +60,9 @@ struct ShopRoutes: Sendable {
         return ids.compactMap { found[$0] }
     }
 
-    /// `invalidate` and not `set`: two instances that save the same product at once could set the cache in the other order than the database, and
-    /// every instance would show the wrong product until the entry expires. A removal leaves nothing behind that can be wrong, and no load
-    /// that began before it can store what it read.
+    /// Saves a product. This uses `invalidate` rather than `set`, because two instances that save the same product concurrently could
+    /// update the cache and the database in different orders. Every instance would then serve the wrong product until the entry expires. An
+    /// invalidation leaves no value that could be wrong, and it keeps any load that started earlier from storing its result.
     private func put(_ request: Request, _ context: ShopContext) async throws -> EditedResponse<Product> {
         let id = try productID(context)
         let product = try await request.decode(as: ProductBody.self, context: context).product(id: id)
@@ -74,13 +74,14 @@ struct ShopRoutes: Sendable {
     private func delete(_ context: ShopContext) async throws -> HTTPResponse.Status {
         let id = try productID(context)
         let existed = try await store.delete(id)
-        // Also when the database had none: the cache may still hold it.
+        // Invalidate even if the database had no such product, because it may still be cached.
         await products.invalidate(id)
         guard existed else { throw HTTPError(.notFound, message: "There is no product \(id).") }
         return .noContent
     }
 
-    /// The status of a failure tells the client whether it can retry: after 503 nothing was counted, and after 504 the view may have been.
+    /// Counts a view. The error status tells the client whether it can retry. After a 503 nothing was counted, but after a 504 the view may
+    /// have been.
     private func addView(_ context: ShopContext) async throws -> ShopViews {
         do {
             return try await views.update(productID(context)) { count in
@@ -101,7 +102,7 @@ struct ShopRoutes: Sendable {
         return product
     }
 
-    /// As if the product's time to live were over: the next read loads it again. For trying what happens while the database is down.
+    /// Expires the cached product so that the next read loads it again. Use this to see what happens during a database outage.
     private func expire(_ context: ShopContext) async throws -> HTTPResponse.Status {
         try await products.touch(productID(context), ttl: .zero)
         return .noContent

@@ -3,12 +3,12 @@ import Foundation
 import Logging
 import PeerCache
 
-/// What an instance is started with. Options and environment variables become this, checked.
+/// The validated settings of an instance, resolved from command-line options and environment variables.
 struct ShopSettings {
     var host: String
     var port: Int
     var peerPort: Int
-    /// Nil: no admin page.
+    /// The port of the admin page, or nil to disable it.
     var adminPort: Int?
     var name: String
     var discovery: CachePeerConfiguration.Discovery
@@ -25,7 +25,7 @@ struct ShopSettings {
         var configuration = CachePeerConfiguration(cluster: cluster)
         configuration.bind = .init(host: host, port: peerPort)
         configuration.discovery = discovery
-        configuration.security = secret.map { .sharedSecret($0) }  // without one, the peer refuses to listen beyond loopback
+        configuration.security = secret.map { .sharedSecret($0) }  // Without a secret, the peer only listens on loopback.
         configuration.memory = .megabytes(memoryMegabytes)
         configuration.admin = adminPort.map { .init(port: $0) }
         configuration.identity.name = name
@@ -34,7 +34,7 @@ struct ShopSettings {
     }
 }
 
-/// The command line. A missing option is looked up in the environment, then gets its default.
+/// The command-line options. A missing option falls back to its environment variable and then to its default.
 struct ShopOptions: ParsableArguments {
     @Option(help: "Address for HTTP and for the cache peer. (default: 127.0.0.1)")
     var host: String?

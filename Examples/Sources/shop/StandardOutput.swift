@@ -1,9 +1,9 @@
 import Foundation
 
-/// Standard output, unbuffered: whoever started this process waits for the line.
+/// Writes to standard output without buffering, because the parent process waits for the `listening` line.
 enum StandardOutput {
     static func print(_ line: String) {
-        // A closed pipe is no reason to fail: the line is a message, not the service.
+        // Ignore a closed pipe, because the line is only informational and the shop can run without it.
         try? FileHandle.standardOutput.write(contentsOf: Data((line + "\n").utf8))
     }
 }
