@@ -3,19 +3,20 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
+/// Tests how peers keep the cluster time and resolve disagreements about it.
 @Suite struct ClusterTimeTests {
     private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
 
-    /// A peer, and how many it believes to share its time with: a machine that stood still is wrong about that at first.
+    /// A simulated peer, with the number of members that it believes share its time. After a pause, that number is too high at first.
     private struct Peer {
         let id: PeerID
         var time: ClusterTime
-        /// This peer included.
+        /// The member count, including this peer.
         var members: Int
         var wall = ClusterTimeTests.wall
         var startsOver = 0
 
-        /// - Parameter ahead: milliseconds by which its wall clock was wrong when it started.
+        /// - Parameter ahead: The error of the peer's wall clock at startup, in milliseconds.
         init(_ number: UInt64, ahead: Int64 = 0, members: Int = 1, hasJustStarted: Bool = false) {
             id = PeerID(high: number, low: number)
             time = ClusterTime(
@@ -25,7 +26,7 @@ import WireSamples
 
         func milliseconds(at now: Int64) -> Int64 { Int64(time.reading(at: now) >> 16) - Int64(ClusterTimeTests.wall) - now / 1_000_000 }
 
-        /// Reads another peer's hello, and starts over if it has to.
+        /// Processes another peer's hello, and moves this peer's time backwards if that is required.
         mutating func meet(_ other: Peer, at now: Int64) -> ClusterTime.Verdict {
             let wall = wall + UInt64(now / 1_000_000)
             let verdict = time.meet(
@@ -40,13 +41,13 @@ import WireSamples
         }
     }
 
-    /// One hello each way, written at the same moment.
+    /// Exchanges two hellos that were sent at the same moment.
     private static func meet(_ one: inout Peer, _ other: inout Peer, at now: Int64) -> [ClusterTime.Verdict] {
         let before = one
         return [one.meet(other, at: now), other.meet(before, at: now)]
     }
 
-    @Test func itGoesOnWithTheMonotonicClock() {
+    @Test func timeAdvancesWithMonotonicClock() {
         var time = ClusterTime(now: 0, wallMilliseconds: Self.wall)
         #expect(time.reading(at: 0) >> 16 == Self.wall)
         #expect(time.reading(at: 90 * Self.second) >> 16 == Self.wall + 90_000)
@@ -55,7 +56,7 @@ import WireSamples
         expect(time.startOver(at: 0), false)
     }
 
-    @Test func aNewcomerTakesOverTheTimeOfWhoeverRuns() {
+    @Test func newcomerAdoptsTimeOfRunningPeer() {
         for ahead in [-86_400_000, -11_000, 11_000, 86_400_000] as [Int64] {
             for members in [1, 5] {
                 var running = Peer(1, members: members), newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
@@ -66,14 +67,14 @@ import WireSamples
         }
     }
 
-    @Test func ofTwoNewcomersTheOneBehindGoesForwards() {
+    @Test func newcomerThatIsBehindAdoptsTimeOfOtherNewcomer() {
         var one = Peer(1, hasJustStarted: true), other = Peer(2, ahead: 60_000, hasJustStarted: true)
         #expect(Self.meet(&one, &other, at: 0) == [.accepted, .accepted])
         #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
     }
 
-    /// At first it counts all members, one more than the others do.
-    @Test func aPeerThatStoodStillFollowsTheOthersAndMovesNobody() {
+    /// At first the paused peer still counts all members, which is one more than the other peers count.
+    @Test func pausedPeerAdoptsClusterTimeWithoutMovingOtherPeers() {
         for left in 1...4 {
             var others = (1...UInt64(left)).map { Peer($0, members: left) }
             var paused = Peer(9, ahead: -600_000, members: left + 1)
@@ -87,8 +88,8 @@ import WireSamples
         }
     }
 
-    /// Whatever its clock says, and whatever its wall clock and theirs say later: peers that are more keep their time and their entries.
-    @Test func onePeerNeverMovesSeveral() {
+    /// The majority keeps its time and its entries, whatever the single peer's time is and however the wall clocks change later.
+    @Test func singlePeerNeverChangesTimeOfMajority() {
         for seed in Seeds.chosen(1...500) {
             var random = SeededRandom(seed: seed)
             func shift() -> Int64 { Int64.random(in: -1...1, using: &random) * Int64.random(in: 0...100_000_000, using: &random) }
@@ -109,7 +110,7 @@ import WireSamples
         }
     }
 
-    @Test func ofTwoPeersTheOneGivesWayWhoseWallClockAgreesWithTheOther() {
+    @Test func inATiePeerYieldsIfItsWallClockAgreesWithOtherPeer() {
         for ahead in [-60_000, 60_000] as [Int64] {
             var right = Peer(1), wrong = Peer(2, ahead: ahead)
             wrong.wall = UInt64(Int64(Self.wall) + ahead)
@@ -121,7 +122,7 @@ import WireSamples
         }
     }
 
-    @Test func whoeverIsALittleBehindFollowsSlowly() {
+    @Test func peerThatIsSlightlyBehindCatchesUpGradually() {
         var time = ClusterTime(now: 0, wallMilliseconds: Self.wall)
         for second in 1...100 as ClosedRange<Int64> {
             expect(time.hear((Self.wall + 8000 + UInt64(second) * 1000) << 16, at: second * Self.second), true)
@@ -131,7 +132,7 @@ import WireSamples
         expect(time.hear((Self.wall + 200_000) << 16, at: 100 * Self.second), false)
     }
 
-    @Test func impossibleReadingsAndWeightsDoNoHarm() {
+    @Test func extremeReadingsAndWeightsAreHarmless() {
         var time = ClusterTime(now: 0, wallMilliseconds: Self.wall, ageMilliseconds: 3_600_000)
         let id = PeerID(high: 1, low: 1)
         expect(time.meet(id, 0, weight: 0, members: 1, at: 0, wall: { 0 }), .accepted)
@@ -145,7 +146,7 @@ import WireSamples
     }
 }
 
-/// For calls that change what they are made on, which cannot stand in `#expect`.
+/// Checks the result of a mutating call, which cannot appear inside `#expect`.
 private func expect<Value: Equatable>(_ value: Value, _ expected: Value, sourceLocation: SourceLocation = #_sourceLocation) {
     #expect(value == expected, sourceLocation: sourceLocation)
 }

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import Testing
 
+/// Tests that the hybrid logical clock is monotonic and rejects readings that are too far ahead.
 @Suite struct HybridLogicalClockTests {
-    @Test func readingsRiseWhenTheWallClockStandsOrGoesBack() {
+    @Test func readingsIncreaseWhenWallClockStopsOrMovesBackwards() {
         var clock = HybridLogicalClock()
         var before = clock.tick(wallMilliseconds: 1000)
         for wall: UInt64 in [1000, 1000, 900, 1001, 0] {
@@ -12,20 +13,20 @@ import Testing
         }
     }
 
-    @Test func aFullCounterCarriesIntoTheMilliseconds() {
+    @Test func fullCounterCarriesIntoMilliseconds() {
         var clock = HybridLogicalClock()
         for _ in 0...70_000 { _ = clock.tick(wallMilliseconds: 5) }
         #expect(clock.last >> 16 == 6)
     }
 
-    @Test func mintIsAboveTheGuard() {
+    @Test func mintExceedsGivenClock() {
         var clock = HybridLogicalClock()
         let theirs: UInt64 = 1400 << 16
         let minted = clock.mint(above: theirs, wallMilliseconds: 1000)
         #expect(minted == theirs + 1)
     }
 
-    @Test func readingsTooFarAheadAreRefusedAndChangeNothing() {
+    @Test func mergeRejectsReadingsTooFarAhead() {
         var clock = HybridLogicalClock()
         _ = clock.tick(wallMilliseconds: 1000)
         let before = clock.last
@@ -37,7 +38,7 @@ import Testing
         #expect(clock.last == 11_000 << 16)
     }
 
-    @Test func nothingTrapsAtTheEndsOfTheRange() {
+    @Test func maximumValuesDoNotTrap() {
         var clock = HybridLogicalClock()
         _ = clock.mint(above: .max, wallMilliseconds: .max)
         _ = clock.tick(wallMilliseconds: .max)

@@ -1,13 +1,14 @@
 import PeerCacheCore
 import Testing
 
+/// Tests how `Jitter` shortens TTLs.
 @Suite struct JitterTests {
-    @Test func livesEndWithinTheShareBeforeTheirTime() {
+    @Test func shortenedTTLsAreSpreadEvenlyWithinShare() {
         let ttl = Duration.seconds(1000), jitter = Jitter(0.1)
         let lives = (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) }
         #expect(lives.allSatisfy { $0 <= ttl && $0 >= .seconds(900) })
         #expect(lives.allSatisfy { $0.components.attoseconds % 1_000_000_000_000_000 == 0 }, "a request has whole milliseconds")
-        // Evenly: each tenth of the share has its part.
+        // The distribution is uniform, so each tenth of the range gets about a tenth of the TTLs.
         for tenth in 0..<10 {
             let from = Duration.seconds(900 + 10 * tenth), count = lives.count { $0 >= from && $0 < from + .seconds(10) }
             #expect(50...150 ~= count, "\(count) lives end in tenth \(tenth)")
@@ -16,7 +17,7 @@ import Testing
         #expect(jitter.shorten(ttl, hash: 1, clock: 8) != jitter.shorten(ttl, hash: 1, clock: 7))
     }
 
-    @Test(arguments: [Duration.seconds(Int64.max), .seconds(Int64.min), .zero, .nanoseconds(1)]) func anyTimeToLiveWillDo(ttl: Duration) {
+    @Test(arguments: [Duration.seconds(Int64.max), .seconds(Int64.min), .zero, .nanoseconds(1)]) func handlesExtremeTTLs(ttl: Duration) {
         #expect(Jitter.none.shorten(ttl, hash: 1, clock: 1) == ttl)
         for share in [UInt64.max, 1] {
             let life = Jitter(share: share).shorten(ttl, hash: 1, clock: 1)

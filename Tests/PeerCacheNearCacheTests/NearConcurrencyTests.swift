@@ -5,8 +5,9 @@ import PeerCacheTestTools
 import Synchronization
 import Testing
 
+/// Tests the near cache's thread safety, its reentrancy from `deinit`, and that hits do not allocate.
 @Suite struct NearConcurrencyTests {
-    /// Calls the store that lets it go: a deadlock, were it released under a lock.
+    /// An object that calls the store from its `deinit`. This would deadlock if the store released it under a lock.
     final class Caller: Sendable {
         let store: NearStore, hash: UInt64, calls: Tracked.Count
 
@@ -28,7 +29,7 @@ import Testing
     }
 
     @Test(.timeLimit(.minutes(1)), arguments: [1, 16])
-    func aDeinitMayCallTheStore(shards: Int) {
+    func deinitCanCallStore(shards: Int) {
         let near = Near(entries: 100, cost: 100_000, shards: shards), calls = Tracked.Count()
         var inserted = 0
         func insert(_ key: String, stamp: UInt64, expires: UInt64 = 1000, bytes: Int = 10) {
@@ -40,10 +41,10 @@ import Testing
             }
             inserted += 1
         }
-        for key in 0..<300 { insert("\(key)", stamp: 5) }  // evicted
-        for key in 0..<300 { insert("\(key)", stamp: 6) }  // replaced
-        for key in 0..<300 { insert("\(key)", stamp: 6, bytes: 50_000) }  // too large
-        for key in 0..<300 { insert("\(key)", stamp: 1) }  // superseded, or stored where the newer one was evicted
+        for key in 0..<300 { insert("\(key)", stamp: 5) }  // These inserts evict entries.
+        for key in 0..<300 { insert("\(key)", stamp: 6) }  // These replace entries.
+        for key in 0..<300 { insert("\(key)", stamp: 6, bytes: 50_000) }  // These are too large.
+        for key in 0..<300 { insert("\(key)", stamp: 1) }  // These are superseded, unless the newer entry was evicted.
         for key in 0..<300 { near.invalidate("\(key)", upTo: 7) }
         for key in 0..<300 { insert("\(key)", stamp: 8) }
         near.store.sweep(nowMilliseconds: 1000, entriesMax: 50)
@@ -51,8 +52,8 @@ import Testing
         #expect(calls.value == inserted && near.store.usage.entries == 0)
     }
 
-    /// For the thread sanitizer; the checks hold without it too.
-    @Test func threadsMayDoEverythingAtOnce() async {
+    /// This test is most useful under Thread Sanitizer, but its checks also apply without it.
+    @Test func concurrentOperationsStayWithinLimits() async {
         let near = Near(entries: 200, cost: 60_000, shards: 4), count = Tracked.Count(), store = near.store
         await withTaskGroup(of: Bool.self) { group in
             for seed in 1...4 as ClosedRange<UInt64> {
@@ -82,9 +83,9 @@ import Testing
         #expect(store.usage.entries == 0 && store.usage.cost == 0 && count.value == 0)
     }
 
-    /// Readers without a lock while writers replace, remove and grow: every hit is the value that belongs to its key, alive, and each object is
-    /// let go exactly once.
-    @Test(.timeLimit(.minutes(1))) func readersSeeWholeRecordsWhileWritersMoveThem() async {
+    /// Lock-free readers run while a writer replaces and removes entries and grows the table. Every hit must return a live object that
+    /// belongs to its key, and every object must be released exactly once.
+    @Test(.timeLimit(.minutes(1))) func readersSeeConsistentRecordsDuringWrites() async {
         let near = Near(entries: 3000, cost: 1 << 30, shards: 2), count = Tracked.Count(), store = near.store
         let keys = (0..<600).map { $0 % 2 == 0 ? "\($0)" : "a key with memory of its own: \($0)" }
         let isOver = Tracked.Count(), hits = Tracked.Count()
@@ -92,7 +93,7 @@ import Testing
             for reader in 1...2 as ClosedRange<UInt64> {
                 group.addTask {
                     var random = SeededRandom(seed: reader), isGood = true, found = 0, looks = 0
-                    // At least so many, whenever it gets a thread.
+                    // Do a minimum number of reads, even if this task is only scheduled after the writer has finished.
                     while isOver.value == 0 || looks < 20_000 {
                         looks += 1
                         if looks % 1024 == 0 { await Task.yield() }
@@ -123,14 +124,14 @@ import Testing
             for await isGood in group { #expect(isGood) }
         }
         #expect(hits.value > 0)
-        store.sweep(nowMilliseconds: 0, entriesMax: 1)  // lets go what readers held up
+        store.sweep(nowMilliseconds: 0, entriesMax: 1)  // This releases the objects that readers had kept alive.
         #expect(count.value == store.usage.entries)
     }
 
     static let isCounting = peercache_test_allocations() >= 0
 
     @Test(.enabled(if: isCounting, "allocations cannot be counted here"), arguments: [1, 20, 21, 100])
-    func aHitAllocatesNothing(keyBytes: Int) {
+    func hitDoesNotAllocate(keyBytes: Int) {
         let near = Near(), key = [UInt8](repeating: 0x61, count: keyBytes), text = String(repeating: "a", count: keyBytes)
         near.insert(text, 1)
         let hash = Near.hash(text)
@@ -139,10 +140,10 @@ import Testing
             if near.store.object(hash: hash, cache: 1, key: bytes, nowMilliseconds: 0) != nil { found += 1 }
             if near.store.object(hash: hash, cache: 2, key: bytes, nowMilliseconds: 0) != nil { found += 1 }
         }
-        key.withUnsafeBytes { hit($0) }  // the runtime's own caches, in debug builds
+        key.withUnsafeBytes { hit($0) }  // Warm up the runtime's own caches, which allocate in debug builds.
         let counted = key.withUnsafeBytes { bytes in allocations { hit(bytes) } }
         #expect(counted == 0 && found == 1001)
-        // The count sees what it should: the same with a copy of the key.
+        // Check that the counter works, by repeating the lookup with a copy of the key.
         let copying = allocationsWhileCopying(key, hit)
         #expect(copying >= 1000)
     }
@@ -150,12 +151,12 @@ import Testing
     private func allocationsWhileCopying(_ key: [UInt8], _ hit: (UnsafeRawBufferPointer) -> Void) -> Int64 {
         allocations {
             var copy = key
-            copy[0] ^= UInt8(truncatingIfNeeded: copy.count) & 0  // makes it a copy
+            copy[0] ^= UInt8(truncatingIfNeeded: copy.count) & 0  // The mutation forces a copy.
             copy.withUnsafeBytes { hit($0) }
         }
     }
 
-    /// Allocations of this thread in a thousand calls.
+    /// Returns how often this thread allocates during 1,000 calls of `body`.
     private func allocations(_ body: () -> Void) -> Int64 {
         let before = peercache_test_allocations()
         for _ in 0..<1000 { body() }

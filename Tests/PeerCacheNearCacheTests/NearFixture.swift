@@ -2,7 +2,7 @@ import PeerCacheNearCache
 import PeerCacheCore
 import Synchronization
 
-/// A cached object that counts the living.
+/// An object to cache in tests. It counts its live instances, so that tests can detect leaks and double releases.
 final class Tracked: Sendable {
     final class Count: Sendable {
         let living = Atomic<Int>(0)
@@ -21,7 +21,7 @@ final class Tracked: Sendable {
     deinit { count?.living.subtract(1, ordering: .relaxed) }
 }
 
-/// The store under short calls: string keys, stamps and times as plain numbers.
+/// Wraps a `NearStore` for tests, with strings as keys and plain numbers as stamps and times.
 struct Near {
     let store: NearStore
     var cache: UInt16 = 1

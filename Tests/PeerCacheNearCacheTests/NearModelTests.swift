@@ -3,13 +3,14 @@ import PeerCacheCore
 import PeerCacheTestTools
 import Testing
 
-/// Random operations against a dictionary that never forgets. A miss is always allowed when there is an eviction to explain it, a wrong hit never.
+/// Runs random operations against both the store and a dictionary that never evicts. The store may miss if an eviction could explain it,
+/// but it must never return a wrong value.
 @Suite struct NearModelTests {
     struct Held {
         var value: Int, stamp: UInt64, expires: UInt64
     }
 
-    /// The floors are the store's own: by the top 12 bits of the hash.
+    /// The reference model. Like the store, it keeps one watermark for each value of the hash's top 12 bits.
     struct Model {
         var held: [String: Held] = [:]
         var floors: [UInt64: UInt64] = [:]
@@ -34,12 +35,12 @@ import Testing
     }
 
     @Test(arguments: 1...20 as ClosedRange<UInt64>)
-    func withRoomTheStoreEqualsTheModel(seed: UInt64) {
+    func matchesModelWhenEverythingFits(seed: UInt64) {
         run(seed: seed, entriesMax: 10_000, costMax: 1 << 30, isRoomy: true)
     }
 
     @Test(arguments: 1...20 as ClosedRange<UInt64>)
-    func underPressureEveryHitIsTheModelsAndTheBoundsHold(seed: UInt64) {
+    func hitsMatchModelAndLimitsHoldDuringEviction(seed: UInt64) {
         run(seed: seed, entriesMax: 4 * Int(seed), costMax: 8_000 + 1_000 * Int(seed), isRoomy: false)
     }
 
@@ -49,7 +50,7 @@ import Testing
         let count = Tracked.Count()
         for step in 0..<3000 {
             now += UInt64.random(in: 0...3, using: &random)
-            // Short keys lie in the record, long ones elsewhere.
+            // Use both short keys, which are stored inline, and long keys, which are allocated separately.
             let number = Int.random(in: 0..<200, using: &random),
                 key = number % 2 == 0 ? "k\(number)" : "a key of more than 16 bytes \(number)"
             let stamp = now + UInt64.random(in: 0...20, using: &random)
@@ -61,7 +62,7 @@ import Testing
                 let expires = now + UInt64.random(in: 0...400, using: &random), bytes = Int.random(in: 0...900, using: &random)
                 let expected = model.insert(key, step, stamp: stamp, expires: expires, now: now)
                 let result = near.insert(key, step, stamp: stamp, bytes: bytes, expires: expires, now: now, count: count)
-                // Under pressure the store may have forgotten the newer copy that the model holds, so this one is let in.
+                // The store may have evicted a newer entry that the model still has, and then it accepts this older one.
                 if isRoomy { #expect(result == expected, "seed \(seed) step \(step)") }
                 if !isRoomy, result == .stored, expected == .superseded {
                     model.held[key] = Held(value: step, stamp: stamp, expires: expires)

@@ -2,8 +2,9 @@ import PeerCacheNearCache
 import PeerCacheCore
 import Testing
 
+/// Tests the near cache's lookups, invalidation and eviction on a single thread.
 @Suite struct NearStoreTests {
-    @Test func aStoredCopyIsFoundWithItsStampUntilItExpires() {
+    @Test func entryIsFoundUntilItExpires() {
         let near = Near()
         #expect(near.insert("k", 5, stamp: 3, expires: 100) == .stored)
         #expect(near.get("k", now: 99) == 5 && near.get("k", now: 100) == nil && near.get("other") == nil)
@@ -12,7 +13,7 @@ import Testing
         #expect(usage.entries == 1 && usage.cost == 10 + 1 + NearStore.overheadBytes)
     }
 
-    @Test func equalKeysInTwoCachesAreTwoKeys() {
+    @Test func equalKeysInDifferentCachesAreSeparateEntries() {
         var near = Near()
         near.insert("k", 1)
         near.cache = 2
@@ -24,19 +25,19 @@ import Testing
     }
 
     @Test(arguments: [0, 1, 19, 20, 21, 1024, 65_535])
-    func keysOfEveryLength(length: Int) {
+    func keysOfAnyLengthAreStoredAndCompared(length: Int) {
         let near = Near()
         let key = String(repeating: "x", count: length)
         let other = length == 0 ? "y" : String(repeating: "x", count: length - 1) + "y"
-        let hash = Near.hash(key)  // the same for both, so that only the bytes differ
+        let hash = Near.hash(key)  // Both keys use this hash, so that only their bytes differ.
         #expect(near.insert(key, 1, hash: hash) == .stored && near.get(other, hash: hash) == nil)
         #expect(near.insert(other, 2, hash: hash) == .stored)
         #expect(near.get(key, hash: hash) == 1 && near.get(other, hash: hash) == 2 && near.get(key + "z", hash: hash) == nil)
         #expect(near.invalidate(key, upTo: 9, hash: hash) && near.get(key, hash: hash) == nil && near.get(other, hash: hash) == 2)
     }
 
-    /// Of short keys every byte counts, wherever the record keeps it.
-    @Test func keysThatDifferInOneByteAreTwoKeys() {
+    /// Every byte of an inline key must be compared, whichever word of the record it is packed into.
+    @Test func keysThatDifferInOneByteAreDistinct() {
         for length in 1...24 {
             let near = Near(), bytes = (0..<length).map { UInt8(97 + $0) }
             let key = String(decoding: bytes, as: UTF8.self), hash = Near.hash(key)
@@ -52,17 +53,17 @@ import Testing
         }
     }
 
-    @Test func whatCannotBeStoredStillReplacesTheOlderCopy() {
+    @Test func insertThatIsNotStoredStillRemovesOlderEntry() {
         let near = Near(entries: 10, cost: 8000)
         near.insert("k", 1, stamp: 1)
-        #expect(near.insert("k", 2, stamp: 2, bytes: 1000) == .notStored)  // above 1/8 of the cost
+        #expect(near.insert("k", 2, stamp: 2, bytes: 1000) == .notStored)  // The value exceeds an eighth of the cost limit.
         #expect(near.get("k") == nil && near.store.usage.entries == 0 && near.store.usage.cost == 0)
         #expect(near.insert(String(repeating: "x", count: 65_536)) == .notStored)
         #expect(near.insert("k", bytes: .max) == .notStored && near.insert("k", bytes: .min) == .stored)
         #expect(Near(entries: 0).insert("k") == .notStored && Near(cost: -5).insert("k") == .notStored)
     }
 
-    @Test func anOlderCopyIsSupersededAnEqualOneRenewsTheExpiry() {
+    @Test func olderStampIsSupersededAndEqualStampRenewsExpiry() {
         let near = Near()
         near.insert("k", 1, stamp: 5, expires: 10)
         #expect(near.insert("k", 2, stamp: 4) == .superseded && near.get("k") == 1)
@@ -71,19 +72,19 @@ import Testing
         #expect(near.store.usage.entries == 1)
     }
 
-    /// A get is on its way; the key is removed here; the old answer arrives.
-    @Test func anInvalidatedCopyDoesNotComeBack() {
+    /// The key is invalidated while a read is in flight, and then the stale response arrives.
+    @Test func invalidatedValueCannotBeInsertedAgain() {
         let near = Near()
         near.insert("k", 1, stamp: 5)
         #expect(near.invalidate("k", upTo: 8) && near.get("k") == nil)
         #expect(near.insert("k", 1, stamp: 5) == .superseded && near.get("k") == nil)
-        #expect(near.insert("k", 2, stamp: 8) == .stored && near.get("k") == 2)  // the write that invalidated
+        #expect(near.insert("k", 2, stamp: 8) == .stored && near.get("k") == 2)  // This is the write that caused the invalidation.
         #expect(!near.invalidate("k", upTo: 8) && near.get("k") == 2)
         #expect(!near.invalidate("k", upTo: 3) && near.insert("k", 1, stamp: 7) == .superseded)
         #expect(!near.invalidate("never held", upTo: 9) && near.insert("never held", stamp: 8) == .superseded)
     }
 
-    @Test func evictionsAndRemoveAllRaiseNoFloors() {
+    @Test func evictionAndRemoveAllDoNotRaiseWatermarks() {
         let near = Near(entries: 1)
         near.insert("a", 1, stamp: 5)
         near.insert("b", 2, stamp: 9)
@@ -92,7 +93,7 @@ import Testing
         #expect(near.get("a") == nil && near.insert("a", 1, stamp: 5) == .stored)
     }
 
-    @Test func aCacheFloorMakesOlderCopiesMissesAtOnce() {
+    @Test func clearingCacheTurnsOlderEntriesIntoMissesImmediately() {
         var near = Near()
         for key in 1...100 { near.insert("\(key)", key, stamp: UInt64(key)) }
         near.cache = 300
@@ -111,7 +112,7 @@ import Testing
         #expect(dropped == 50 && near.store.usage.entries == 52)
     }
 
-    @Test func aSuspectSlotsCopiesAreMissesAtOnceAndSweptLater() {
+    @Test func entriesOfPossiblyStaleSlotMissImmediatelyAndAreSweptLater() {
         let near = Near()
         for key in 0..<400 { near.insert("\(key)", key) }
         func isSuspect(_ key: Int) -> Bool {
@@ -121,7 +122,7 @@ import Testing
         let inFlight = near.store.token(hash: Near.hash("in flight"), cache: near.cache), slot = Slot(hash: Near.hash("in flight"))
         near.store.suspect((0..<Slot.count).compactMap(Slot.init(index:)).filter { $0.index % 2 == 0 || $0 == slot })
         for key in 0..<400 { #expect((near.get("\(key)") == nil) == isSuspect(key)) }
-        // What was asked before is suspect as well, what is asked from now on is not.
+        // Responses to earlier requests are rejected too, but responses to new requests are stored.
         #expect(near.insert("in flight", token: inFlight) == .superseded)
         #expect(
             near.insert("in flight", 5, token: near.store.token(hash: Near.hash("in flight"), cache: near.cache)) == .stored
@@ -132,7 +133,7 @@ import Testing
         for key in 0..<400 { #expect(near.get("\(key)") == key + 1) }
     }
 
-    @Test func aSuspectCachesCopiesAreMissesAndThoseOfOthersAreNot() {
+    @Test func markingCacheAsPossiblyStaleDoesNotAffectOtherCaches() {
         var near = Near()
         for cache in 1...2 as ClosedRange<UInt16> {
             near.cache = cache
@@ -148,7 +149,7 @@ import Testing
         #expect(near.get("k") == 1)
     }
 
-    @Test func anInvalidationByHashDropsOlderCopiesOfAllKeysWithIt() {
+    @Test func invalidateByHashDropsOlderEntriesOfAllMatchingKeys() {
         let near = Near(shards: 1)
         let hash = Near.hash("k")
         for (key, stamp) in [("a", 1), ("b", 2), ("c", 3), ("a key of more than twenty bytes", 2)] as [(String, UInt64)] {
@@ -159,7 +160,7 @@ import Testing
         #expect(near.insert("a", stamp: 2, hash: hash) == .superseded)
     }
 
-    @Test func sweepsGoOnWhereTheLastOneEnded() {
+    @Test func sweepResumesWhereLastSweepStopped() {
         let near = Near(entries: 10_000, cost: 1 << 30)
         for key in 0..<4000 { near.insert("\(key)", expires: key % 2 == 0 ? 50 : 100) }
         var dropped = 0
@@ -171,7 +172,7 @@ import Testing
     }
 
     @Test(arguments: [1, 2, 16, 17])
-    func aHitGivesASecondChance(shards: Int) {
+    func hitGivesEntrySecondChance(shards: Int) {
         let near = Near(entries: 400, cost: 1 << 30, shards: shards)
         for key in 0..<2000 {
             near.insert("\(key)", key)
@@ -181,8 +182,8 @@ import Testing
         #expect(kept == 20 && near.store.usage.entries == 400)
     }
 
-    /// What is used often stays although it is not used while many cold keys pass by; CLOCK alone, like LRU, loses it.
-    @Test(arguments: [1, 16]) func aScanOverColdKeysDoesNotFlushTheStore(shards: Int) {
+    /// Frequently used keys stay cached even if they are idle during a scan of cold keys. CLOCK alone would evict them, as LRU would.
+    @Test(arguments: [1, 16]) func scanOfColdKeysDoesNotFlushStore(shards: Int) {
         let near = Near(entries: 800, cost: 1 << 30, shards: shards)
         for round in 0..<4 {
             for key in 0..<400 where near.get("hot \(key)") == nil { near.insert("hot \(key)", key) }
@@ -191,23 +192,23 @@ import Testing
         for key in 0..<4000 { near.insert("cold \(key)", key) }
         let kept = (0..<400).filter { (key: Int) in near.get("hot \(key)") != nil }.count
         #expect(kept >= 300, "\(kept) of 400")
-        // What was cold and is used now comes in.
+        // New keys are admitted once they are used often.
         for _ in 0..<8 { for key in 0..<50 where near.get("new \(key)") == nil { near.insert("new \(key)", key) } }
         let came = (0..<50).filter { (key: Int) in near.get("new \(key)") != nil }.count
         #expect(came >= 45, "\(came) of 50")
-        // A write of this process need not ask.
+        // Writes by this process bypass the admission filter.
         for key in 0..<50 { #expect(near.insert("written \(key)", key, isWrite: true) == .stored) }
     }
 
-    @Test func theLeastStoresKeepWhatTheyMay() {
+    @Test func tinyStoresRespectTheirLimits() {
         #expect(Near(entries: 0, cost: 0).insert("k") == .notStored)
         let near = Near(entries: 2, cost: 4096)
         for key in 0..<50 { #expect(near.insert("\(key)") == .stored) }
         #expect(near.store.usage.entries == 2)
     }
 
-    /// Keys of one hash: 64 of them fit, and the keys of other hashes are found as ever.
-    @Test func keysOfOneHashDisplaceEachOtherOnly() {
+    /// At most 64 keys with the same hash fit, and they displace at most that many other keys.
+    @Test func collidingKeysDisplaceBoundedNumberOfOtherKeys() {
         let count = Tracked.Count()
         let near = Near(entries: 100_000, cost: 1 << 30, shards: 1)
         for key in 0..<500 { near.insert("ordinary \(key)", key) }
@@ -217,7 +218,7 @@ import Testing
         }
         let kept = (0..<500).filter { (key: Int) in near.get("ordinary \(key)") == key }.count
         #expect(kept >= 500 - 64 && count.value <= 64 && near.store.usage.entries == kept + count.value)
-        // A few more entries make the index grow while the long chain is there.
+        // Add more entries, so that the index grows while it contains the long probe sequence.
         for key in 500..<3000 { near.insert("ordinary \(key)", key) }
         let living = (0..<10_000).filter { (key: Int) in near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key }.count
         #expect(living == count.value && living > 0)
@@ -225,7 +226,7 @@ import Testing
         #expect(count.value == 0)
     }
 
-    @Test func objectsGoWithTheStore() {
+    @Test func destroyingStoreReleasesItsObjects() {
         let count = Tracked.Count()
         do {
             let near = Near()

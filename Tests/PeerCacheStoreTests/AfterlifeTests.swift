@@ -3,7 +3,7 @@ import PeerCacheProtocol
 import PeerCacheStore
 import Testing
 
-/// Values that are held after their time to live, and the knowledge that there is none.
+/// Tests stale values, which are kept after their TTL, and entries that record that a key has no value.
 @Suite struct AfterlifeTests {
     typealias Fixture = StoreFixture
     private static let ticks: UInt32 = 100
@@ -19,12 +19,12 @@ import Testing
         fixture.store.applyAbsence(key.id, key.bytes, stamp: stamp, ttl: ttl, now: Fixture.now)
     }
 
-    @Test func aValueIsHeldAfterItsTimeToLive() throws {
+    @Test func valueIsKeptDuringStaleWindow() throws {
         let fixture = try fixture(), key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(0), ttl: .milliseconds(640))
         let end = Fixture.now.later(by: 10)
         #expect(fixture.held(key)?.fresh(Self.ticks).expiry == end)
-        // A reader of fresh values asks with a later time.
+        // To read only fresh values, a caller adds the stale window to the current time.
         #expect(fixture.read(key, now: end.earlier(by: 1).later(by: Self.ticks)) != nil)
         #expect(fixture.read(key, now: end.later(by: Self.ticks)) == nil)
         #expect(fixture.read(key, now: end.later(by: Self.ticks - 1)) != nil, "it has expired, and is there")
@@ -33,8 +33,8 @@ import Testing
         #expect(fixture.held(key)?.expiry == nil)
     }
 
-    /// Peers of before hold nothing after its time to live: to them it looks dropped.
-    @Test func pagesHaveExpiredValuesForThoseWhoHoldThem() throws {
+    /// Older peers keep nothing after its TTL, so a transfer to them must treat a stale value as dropped.
+    @Test func transferIncludesStaleValuesOnlyOnRequest() throws {
         let source = try fixture(), key = source.key("a"), fresh = source.key("b")
         source.apply(fresh, Fixture.stamp(-5_000))
         source.apply(key, Fixture.stamp(-2_000), ttl: .milliseconds(1_000))
@@ -54,7 +54,7 @@ import Testing
         }
     }
 
-    @Test func digestsLeaveExpiredValuesOut() throws {
+    @Test func digestsExcludeStaleValues() throws {
         let with = try fixture(), without = try fixture(), key = with.key("a")
         with.apply(key, Fixture.stamp(-2_000), ttl: .milliseconds(1_000))
         for bucket in BucketIndex.all(of: with.slot) {
@@ -63,7 +63,7 @@ import Testing
         }
     }
 
-    @Test func anAbsenceYieldsToNewerWritesAndToNoOlderLoad() throws {
+    @Test func absenceIsReplacedByNewerWriteButNotByOlderLoad() throws {
         let fixture = try fixture(), key = fixture.key("a")
         #expect(fixture.apply(key, Fixture.stamp(1)) == .stored)
         #expect(applyAbsence(fixture, key, Fixture.stamp(5)) == .stored, "it replaces what the loader does not have any more")
@@ -77,7 +77,7 @@ import Testing
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func anAbsenceTravelsInPages() throws {
+    @Test func transferIncludesAbsences() throws {
         let source = try fixture(), target = try fixture(), key = source.key("a")
         applyAbsence(source, key, Fixture.stamp(-5))
         let pull = PullRequest(slots: [source.slot], bucket: 0)
@@ -88,8 +88,8 @@ import Testing
         #expect(target.held(key) == source.held(key) && target.held(key)?.isAbsence == true)
     }
 
-    /// There are more unknown keys than the store can remember.
-    @Test func unknownKeysDoNotDisplaceRemovals() throws {
+    /// The test records more absences than the store has room for.
+    @Test func absencesDoNotDisplaceTombstones() throws {
         let fixture = try fixture(limit: 1 << 20), removed = (0..<20).map { fixture.key("removed \($0)") }
         for key in removed { fixture.applyTombstone(key, Fixture.stamp(100)) }
         for number in 0..<50_000 { applyAbsence(fixture, fixture.key("unknown \(number)"), Fixture.stamp(0)) }
@@ -99,7 +99,7 @@ import Testing
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func anAbsenceDoesNotForgetTheVersionOfARemoval() throws {
+    @Test func absenceDoesNotReplaceVersionedTombstone() throws {
         let fixture = try fixture(), key = fixture.key("a"), bytes = key.bytes
         fixture.store.setVersioned(fixture.cache)
         let keep = Fixture.now.later(by: 1_000)

@@ -5,14 +5,16 @@ import Synchronization
 import Testing
 import WireSamples
 
+/// The clock from which all threads of a test mint their stamps.
 private final class SharedClock: Sendable {
     let last = Atomic<UInt64>(StoreFixture.milliseconds << 16)
 }
 
-/// Several threads at once: no torn value, no byte above the limit, and afterwards everything adds up. TSan runs this too.
+/// Uses one store from several threads. No value may be torn, the limit must hold, and the invariants must hold afterwards. This suite also
+/// runs under Thread Sanitizer.
 @Suite struct ByteStoreConcurrencyTests {
     @Test(arguments: Seeds.chosen(1...2), PolicyKind.allCases)
-    func threadsSeeWholeValuesWithinTheBound(seed: UInt64, policy: PolicyKind) async throws {
+    func concurrentOperationsSeeWholeValuesAndRespectLimit(seed: UInt64, policy: PolicyKind) async throws {
         let store = try ByteStore(limit: 1 << 20, policy: policy, shards: 8)
         let cache = try store.register("users")
         for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }

@@ -4,15 +4,16 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 
+/// Tests listing the keys of a cache.
 @Suite struct ByteStoreKeysTests {
-    /// What is held comes once, in whole buckets, however many entries share a block of the index.
-    @Test(arguments: [100, 3_000, 30_000]) func everyKeyComesOnce(count: UInt64) throws {
+    /// Each key must be listed exactly once, in batches of whole buckets, however many entries share an index block.
+    @Test(arguments: [100, 3_000, 30_000]) func listsEveryKeyOnce(count: UInt64) throws {
         let store = try ByteStore(limit: 16 << 20, shards: nil), now = Tick(1_000)
         let caches = [try store.register("a"), try store.register("b")]
         for slot in Slot.all { store.adopt(slot) }
         var random = SeededRandom(seed: count), held = Set<UInt64>()
         for number in 0..<count {
-            // A few buckets have most of the keys.
+            // Concentrate most of the keys in a few buckets.
             let spread = UInt64.random(in: 0...3, using: &random) == 0 ? UInt64.max : 0x001F_FFFF_FFFF_FFFF
             let id = KeyID(hash: .random(in: 0...spread, using: &random), cache: caches[number % 5 == 0 ? 1 : 0])
             let stamp = Stamp(clock: 1_000 << 22 + number, origin: 1)
@@ -23,7 +24,7 @@ import Testing
                     case 2: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: .seconds(100), kind: .explicit, now: now)
                     default: store.apply(id, key.bytes, value: key.bytes, stamp: stamp, ttl: nil, kind: .explicit, now: now)
                     }
-                // Values of a ttl have expired when the keys are listed.
+                // The values with a TTL will have expired by the time the keys are listed.
                 if result == .stored, number % 5 > 2, Slot(hash: id.hash).index != 5 { held.insert(number) }
             }
         }

@@ -4,10 +4,11 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
+/// Tests that the store stays within its memory limit by evicting values, expiring entries and collecting tombstones.
 @Suite struct ByteStoreMemoryTests {
     typealias Fixture = StoreFixture
 
-    @Test func evictsTheLeastRecentlyUsed() throws {
+    @Test func evictsLeastRecentlyUsedValue() throws {
         let fixture = try Fixture(limit: 1 << 20)
         let keys = (0..<7).map { fixture.key("\($0)") }
         for (number, key) in keys[..<5].enumerated() { fixture.apply(key, Fixture.stamp(number), bytes: 120_000) }
@@ -16,9 +17,9 @@ import WireSamples
         let third = keys[2]
         let tooSmall = fixture.store.copy(third.id, third.bytes, into: .init(start: nil, count: 0), now: Fixture.now)
         #expect(tooSmall == fixture.held(third).map { .tooSmall($0) })
-        _ = fixture.held(keys[1])  // does not count as use
+        _ = fixture.held(keys[1])  // This does not count as a use.
         fixture.apply(keys[3], Fixture.stamp(10), bytes: 120_000)
-        // Used last: 1, 4, 0, 2, 3.
+        // From least to most recently used, the order is now 1, 4, 0, 2, 3.
         fixture.apply(keys[5], Fixture.stamp(11), bytes: 120_000)
         fixture.apply(keys[6], Fixture.stamp(12), bytes: 120_000)
         let held = keys.map { fixture.held($0) != nil }
@@ -28,8 +29,8 @@ import WireSamples
         #expect(fixture.guardStamp(keys[1]) >= Fixture.stamp(1))
     }
 
-    /// The hit ratio of exact LRU over a loop one longer than the store is zero, and over one that fits it is all but the first round.
-    @Test func loopsHitNeverOrAlways() throws {
+    /// With exact LRU, a loop over more keys than fit never hits. A loop that fits hits in every round but the first.
+    @Test func loopHitsOnlyIfItFits() throws {
         let fixture = try Fixture(limit: 1 << 20)
         func hits(_ count: Int) -> Int {
             var hits = 0
@@ -49,7 +50,7 @@ import WireSamples
         #expect(hits(9) == 0)
     }
 
-    @Test func theBoundHoldsForEverySizeMix() throws {
+    @Test func limitHoldsForAnyMixOfSizes() throws {
         for seed in Seeds.chosen(1...3) {
             var random = SeededRandom(seed: seed)
             let store = try ByteStore(limit: 1 << 20, shards: 4)
@@ -72,13 +73,13 @@ import WireSamples
         }
     }
 
-    @Test func oneShardMayHoldAlmostAllOfTheLimit() throws {
+    @Test func oneShardCanUseAlmostAllMemory() throws {
         let fixture = try Fixture(limit: 8 << 20, shards: 2)
         for number in 0..<7000 { fixture.apply(fixture.key("\(number)"), Fixture.stamp(number), bytes: 800) }
         #expect(fixture.store.memory.evictions == 0)
     }
 
-    @Test func anEmptyShardTakesRoomFromFullOnes() throws {
+    @Test func emptyShardEvictsFromFullShards() throws {
         let fixture = try Fixture(limit: 1 << 20, shards: 4)
         for number in 0..<20 { fixture.apply(fixture.key("\(number)"), Fixture.stamp(number), bytes: 50_000) }
         let late = Slot(hash: .max)
@@ -91,7 +92,7 @@ import WireSamples
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func aLoweredLimitIsReachedBySweeps() throws {
+    @Test func sweepsShrinkStoreToLoweredLimit() throws {
         let fixture = try Fixture(limit: 64 << 20, shards: 4)
         for index in 0..<Slot.count { Slot(index: index).map { fixture.store.adopt($0) } }
         for number in 0..<20_000 {
@@ -107,7 +108,7 @@ import WireSamples
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func anIdleStoreExpires() throws {
+    @Test func expireDropsEntriesOfIdleStore() throws {
         let fixture = try Fixture()
         for number in 0..<3000 {
             fixture.apply(fixture.key("\(number)"), Fixture.stamp(0), ttl: number % 2 == 0 ? .seconds(1) : nil)
@@ -126,8 +127,8 @@ import WireSamples
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    /// Ticks wrap around; the second half of their range is later than 0, where a wheel begins.
-    @Test func expiryWorksInBothHalvesOfTheRange() throws {
+    /// Ticks wrap around and a timer wheel starts at tick 0, so expiry must work in both halves of the tick range.
+    @Test func expiryWorksInBothHalvesOfTickRange() throws {
         for milliseconds in [1_700_000_000_000, 1_790_000_000_000, 1_924_145_348_500] as [UInt64] {
             let fixture = try Fixture()
             let (key, now) = (fixture.key("a"), Tick(milliseconds: milliseconds))
@@ -138,7 +139,7 @@ import WireSamples
         }
     }
 
-    @Test func tombstonesAboveTheirShareAreCollectedOldestFirst() throws {
+    @Test func excessTombstonesAreCollectedOldestFirst() throws {
         let fixture = try Fixture(limit: 1 << 20)
         for number in 0..<1000 { fixture.applyTombstone(fixture.key("\(number)"), Fixture.stamp(number)) }
         #expect(fixture.store.memory.tombstones == 1000)
@@ -150,14 +151,14 @@ import WireSamples
         #expect(fixture.store.memory.collections > 0)
     }
 
-    @Test func aFloodOfRemovalsDoesNotPushOutValues() throws {
+    @Test func floodOfRemovalsDoesNotEvictValues() throws {
         let fixture = try Fixture(limit: 1 << 20)
         for number in 0..<1000 { fixture.apply(fixture.key("v\(number)"), Fixture.stamp(number), bytes: 300) }
         for number in 0..<20_000 { fixture.applyTombstone(fixture.key("\(number)"), Fixture.stamp(5000 + number)) }
         #expect(fixture.store.memory.entries == 1000, "\(fixture.store.memory)")
     }
 
-    @Test func impossibleLimitsAndShardsAreRefusedWithTheReason() {
+    @Test func invalidLimitOrShardCountThrowsDescriptiveError() {
         #expect(throws: StoreError.limitTooSmall(bytes: 5, minimum: 1 << 20)) { try ByteStore(limit: 5, shards: nil) }
         #expect(throws: StoreError.invalidShards(count: 3, max: 16)) { try ByteStore(limit: 1 << 20, shards: 3) }
         #expect(throws: StoreError.invalidShards(count: 32, max: 16)) { try ByteStore(limit: 1 << 20, shards: 32) }

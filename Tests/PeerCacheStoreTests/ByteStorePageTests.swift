@@ -4,10 +4,10 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
-/// Memory from the system that is refused, changes of the size mix, and limits that change.
+/// Tests page management when the system refuses memory, when value sizes change, and when the limit changes.
 @Suite struct ByteStorePageTests {
-    /// The same writes once for each request for memory, which fails that one time.
-    @Test func eachRequestForMemoryMayFail() throws {
+    /// Repeats the same writes several times, and makes a different request for memory fail each time.
+    @Test func survivesFailureOfAnyMemoryRequest() throws {
         let whole = PageSource()
         _ = try run(whole)
         #expect(whole.requestCount > 5)
@@ -22,7 +22,7 @@ import WireSamples
         }
     }
 
-    /// - Returns: writes that were stored.
+    /// Runs a fixed workload and returns the number of writes that were stored.
     private func run(_ pages: PageSource) throws -> Int {
         let store = try ByteStore(limit: 3 << 20, shards: 2, pages: pages)
         let cache = try store.register("c")
@@ -47,8 +47,8 @@ import WireSamples
         return stored
     }
 
-    /// Pages that go back to the system take nothing with them, also where one of its pages holds several of the store's.
-    @Test(arguments: [16, 64]) func whatIsKeptSurvivesALowerLimit(pageKibibytes: Int) throws {
+    /// Decommitting pages must not destroy live data, even if one system page contains several of the store's pages.
+    @Test(arguments: [16, 64]) func remainingValuesAreIntactAfterLoweringLimit(pageKibibytes: Int) throws {
         let store = try ByteStore(limit: 6 << 20, shards: 2, pages: PageSource(pageBytes: pageKibibytes << 10))
         let cache = try store.register("c")
         for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
@@ -65,7 +65,7 @@ import WireSamples
             }
             store.setLimit(limit)
             while store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) {}
-            #expect(store.memory.counted <= store.memory.limit)  // the store goes no lower than a part of its first limit
+            #expect(store.memory.counted <= store.memory.limit)  // The limit may be higher than requested, because it has a minimum.
             try #require(store.checkInvariants() == nil)
             var kept = 0
             for number in 0..<4000 {
@@ -79,7 +79,7 @@ import WireSamples
         }
     }
 
-    @Test func memoryStaysUsedWhenTheSizesChange() throws {
+    @Test func memoryStaysUtilizedWhenValueSizesChange() throws {
         for seed in Seeds.chosen(1...2) {
             var random = SeededRandom(seed: seed)
             let limit = 16 << 20
@@ -115,8 +115,8 @@ import WireSamples
         }
     }
 
-    /// Values of every length around the borders of chunks and pieces come back as they were.
-    @Test func everyLengthComesBack() throws {
+    /// Values must be read back unchanged for every length near the size boundaries of chunks and pieces.
+    @Test func valuesOfAnyLengthRoundTrip() throws {
         let fixture = try StoreFixture(shards: 1)
         let borders = [128, 1024, 2048, 4096, 4096 + 4092, 4096 + 2 * 4092, 65_536, 200_000]
         let lengths = Array(0..<40) + borders.flatMap { ($0 - 25)...($0 + 5) }
@@ -135,7 +135,7 @@ import WireSamples
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func entriesMoveTogetherWhenMostAreGone() throws {
+    @Test func compactionFreesPagesAfterMostEntriesAreDropped() throws {
         let fixture = try StoreFixture(limit: 64 << 20, shards: 1)
         for number in 0..<20_000 {
             fixture.apply(fixture.key("\(number)"), StoreFixture.stamp(number), bytes: number % 5 == 0 ? 5000 : 50, ttl: .seconds(100))

@@ -2,8 +2,9 @@
 @testable import PeerCacheStore
 import Testing
 
-/// The policies inside the store, and quotas of caches.
+/// Tests the eviction policies as part of a store, and the quotas of caches.
 @Suite struct ByteStorePolicyTests {
+    /// A store that holds all slots, with helpers that read and write numbered keys.
     private final class Subject {
         let store: ByteStore
         private var stamp = StoreFixture.milliseconds << 16
@@ -15,7 +16,7 @@ import Testing
 
         func key(_ number: Int, _ cache: CacheIndex) -> TestKey { TestKey("\(number)", hash: publicHash("\(number)"), cache: cache) }
 
-        /// - Returns: whether it was a hit; a miss is filled.
+        /// Reads a key and stores a value if it misses. Returns whether the read was a hit.
         func get(_ number: Int, _ cache: CacheIndex, bytes: Int = 1000) -> Bool {
             let key = key(number, cache)
             if read(key) { return true }
@@ -37,9 +38,9 @@ import Testing
         }
     }
 
-    /// Hot keys are read twice, then far more cold keys than fit pass by: what was used often stays, except under LRU.
+    /// Hot keys are read repeatedly, followed by a scan of far more cold keys than fit. The hot keys survive, except with LRU.
     @Test(arguments: PolicyKind.allCases)
-    func aScanDoesNotFlushWhatIsUsedOften(policy: PolicyKind) throws {
+    func scanDoesNotFlushHotKeys(policy: PolicyKind) throws {
         let subject = try Subject(policy)
         let cache = try subject.store.register("items")
         for _ in 0..<6 { for number in 0..<300 { _ = subject.get(number, cache) } }
@@ -49,9 +50,9 @@ import Testing
         #expect(subject.store.checkInvariants() == nil)
     }
 
-    /// An explicit write is there afterwards, whatever the policy thinks of the key.
+    /// An explicit write must be readable afterwards, however rarely its key has been used.
     @Test(arguments: PolicyKind.allCases)
-    func whatIsSetCanBeRead(policy: PolicyKind) throws {
+    func explicitWriteIsAlwaysReadable(policy: PolicyKind) throws {
         let subject = try Subject(policy)
         let cache = try subject.store.register("items")
         for _ in 0..<6 { for number in 0..<2000 { _ = subject.get(number, cache) } }
@@ -62,8 +63,8 @@ import Testing
         }
     }
 
-    /// The sketch counts against the limit, also when it has to grow in a full store.
-    @Test func theSketchGrowsInAFullStore() throws {
+    /// The sketch counts against the limit, even if it has to grow while the store is full.
+    @Test func sketchGrowsWithinLimitOfFullStore() throws {
         let subject = try Subject(.tinyLFU, limit: 4 << 20, shards: 1)
         let cache = try subject.store.register("items")
         for number in 0..<100 { subject.write(subject.key(number, cache), bytes: 100_000) }
@@ -77,13 +78,13 @@ import Testing
         #expect(policyBytes > subject.store.memory.entries * 3, "\(policyBytes) bytes")
     }
 
-    /// What grows with the entries finds its memory without emptying the store.
-    @Test(arguments: PolicyKind.allCases) func aFullStoreStaysFull(policy: PolicyKind) throws {
+    /// The tables that grow with the number of entries must get their memory without emptying the store.
+    @Test(arguments: PolicyKind.allCases) func fullStoreStaysFullWhileTablesGrow(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20, shards: 2)
         let cache = try subject.store.register("items")
         for number in 0..<40_000 { subject.write(subject.key(number, cache), bytes: 1_000 - number / 50) }
         for round in 0..<100 {
-            // More and smaller entries than before.
+            // Write smaller values than before, so that the number of entries grows.
             for number in 0..<500 { subject.write(subject.key(50_000 + 500 * round + number, cache), bytes: 100) }
             _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 32 << 20)
             let memory = subject.store.memory
@@ -93,7 +94,7 @@ import Testing
     }
 
     @Test(arguments: PolicyKind.allCases)
-    func aCacheWithAQuotaStaysBelowItAndLeavesOthersAlone(policy: PolicyKind) throws {
+    func quotaLimitsCacheWithoutAffectingOtherCaches(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20)
         let (small, large) = (try subject.store.register("small"), try subject.store.register("large"))
         try subject.store.setQuota(small, 1 << 20)
@@ -107,9 +108,9 @@ import Testing
         #expect(subject.store.checkInvariants() == nil)
     }
 
-    /// Entries move to lists of their own when the quota comes, and back when it goes.
+    /// Entries move into their own lists when a quota is set, and back when it is removed.
     @Test(arguments: PolicyKind.allCases)
-    func quotasComeChangeAndGo(policy: PolicyKind) throws {
+    func quotaCanBeSetChangedAndRemoved(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20)
         let (one, other) = (try subject.store.register("one"), try subject.store.register("other"))
         for number in 0..<2000 {
@@ -130,8 +131,8 @@ import Testing
         #expect(subject.store.memory.counted <= before)
     }
 
-    /// Removals are not values: they may be many more than the quota's worth.
-    @Test func tombstonesDoNotCountAgainstTheQuota() throws {
+    /// A quota only limits values, so a cache's tombstones may take more memory than its quota.
+    @Test func tombstonesDoNotCountAgainstQuota() throws {
         let subject = try Subject(.lru, limit: 64 << 20, shards: 4)
         let cache = try subject.store.register("items")
         try subject.store.setQuota(cache, 1 << 20)
@@ -146,8 +147,8 @@ import Testing
         #expect((0..<300).allSatisfy { subject.read(subject.key($0, cache)) })
     }
 
-    /// One value that is larger than the quota is refused and takes nothing with it but its own predecessor.
-    @Test func aValueLargerThanTheQuotaIsForgotten() throws {
+    /// A value that is larger than the quota is not stored, and removes only the previous value of its own key.
+    @Test func valueLargerThanQuotaIsNotStored() throws {
         let subject = try Subject(.lru, limit: 64 << 20)
         let cache = try subject.store.register("items")
         try subject.store.setQuota(cache, 1 << 20)
@@ -156,9 +157,9 @@ import Testing
         #expect(subject.store.usage(of: cache).entries == 499 && !subject.read(subject.key(3, cache)))
     }
 
-    /// Each shard gives way to its own writes, and a quota that comes late takes from all shards alike.
+    /// A shard evicts its own values for its writes, and setting a quota on a full cache evicts evenly from all shards.
     @Test(arguments: PolicyKind.allCases)
-    func shardsKeepTheirPartOfAQuota(policy: PolicyKind) throws {
+    func quotaIsSharedEvenlyAmongShards(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 64 << 20, shards: 8)
         let cache = try subject.store.register("items")
         for number in 0..<8000 { subject.write(subject.key(number, cache)) }
@@ -172,9 +173,9 @@ import Testing
         #expect(held.allSatisfy { (before / 8 / 2...before / 8 * 2).contains($0) }, "\(held) of \(before)")
     }
 
-    /// What was used often keeps its advantage when the cache gets a quota.
+    /// Frequently used values keep their priority when their cache gets a quota.
     @Test(arguments: PolicyKind.allCases)
-    func hotValuesSurviveTheComingOfAQuota(policy: PolicyKind) throws {
+    func hotValuesSurviveSettingQuota(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20, shards: 1)
         let cache = try subject.store.register("items")
         for _ in 0..<6 { for number in 0..<600 { _ = subject.get(number, cache) } }
@@ -185,9 +186,9 @@ import Testing
         #expect(hot > 550, "\(hot) of 600")
     }
 
-    /// A store that becomes much smaller gives its tables up too.
+    /// When the limit drops sharply, the eviction policy's tables must shrink too.
     @Test(arguments: PolicyKind.allCases)
-    func aMuchLowerLimitLeavesRoomForValues(policy: PolicyKind) throws {
+    func muchLowerLimitLeavesRoomForValues(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 4 << 30, shards: 32)
         let cache = try subject.store.register("items")
         for number in 0..<20_000 { subject.write(subject.key(number, cache), bytes: 20) }
@@ -198,14 +199,14 @@ import Testing
         #expect(subject.write(subject.key(1, cache)) == .stored)
     }
 
-    @Test func moreQuotasThanAllowedAreRefusedAndSmallOnesRaised() throws {
+    @Test func setQuotaRejectsTooManyQuotasAndRaisesSmallOnes() throws {
         let subject = try Subject(.lru, limit: 64 << 20)
         for number in 0..<64 { try subject.store.setQuota(try subject.store.register("\(number)"), 1) }
         let last = try subject.store.register("last")
         #expect(throws: StoreError.tooManyQuotas(max: 64)) { try subject.store.setQuota(last, 1 << 20) }
         for number in 0..<900 { subject.write(subject.key(number, CacheIndex(3))) }
         #expect(subject.store.usage(of: CacheIndex(3)).entries == 900)
-        try subject.store.setQuota(CacheIndex(999), 1)  // no such cache: nothing happens
+        try subject.store.setQuota(CacheIndex(999), 1)  // An unknown cache is ignored.
         #expect(subject.store.checkInvariants() == nil)
     }
 }

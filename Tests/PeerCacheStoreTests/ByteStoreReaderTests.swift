@@ -4,18 +4,19 @@ import PeerCacheTestTools
 import Synchronization
 import Testing
 
-/// Readers without a lock beside writers: values are uniform, so a torn one shows. To be run in release and under TSan too.
+/// Tests lock-free reads during concurrent writes. All bytes of a value are equal, so a torn read is detectable. Run this suite in release
+/// builds and under Thread Sanitizer as well.
 @Suite struct ByteStoreReaderTests {
     private final class Flag: Sendable { let isSet = Atomic<Bool>(false) }
 
     @Test(arguments: [16, 200, 1500, 9000, 150_000])
-    func noValueIsTorn(bytesMax: Int) async throws {
+    func readsAreNeverTorn(bytesMax: Int) async throws {
         let store = try ByteStore(limit: 4 << 20, shards: 2)
         let cache = try store.register("users")
         for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
         let steps = 200_000_000 / (bytesMax + 20_000)
         let problems = await withTaskGroup(of: Int.self) { group in
-            // A writer and a reader side by side, as there may be two threads only; then another pair.
+            // Start writers and readers in pairs, so that they overlap even if there are only two threads.
             for worker in 0..<2 {
                 group.addTask { Self.write(store, cache, worker, bytesMax: bytesMax, steps: steps) }
                 group.addTask { Self.read(store, cache, worker, steps: steps) }
@@ -26,8 +27,8 @@ import Testing
         #expect(store.checkInvariants() == nil)
     }
 
-    /// Of what is too long to be copied here and now, a visitor learns how long it is.
-    @Test(arguments: [10, 1500, 70_000, 150_000]) func aVisitorCanLeaveLongValues(byteCount: Int) throws {
+    /// If a value exceeds the limit, the closure receives its length but not its bytes.
+    @Test(arguments: [10, 1500, 70_000, 150_000]) func visitOmitsBytesOfValuesAboveLimit(byteCount: Int) throws {
         let fixture = try StoreFixture()
         let key = fixture.key("a")
         fixture.apply(key, StoreFixture.stamp(1), bytes: byteCount)
@@ -36,7 +37,7 @@ import Testing
             let isHit = fixture.store.visit(key.id, key.bytes, now: StoreFixture.now, upTo: limit) {
                 seen.append(($0.valueBytes, $1.byteCount))
             }
-            // What is copied anyway, on the reader's stack, is shown whatever the limit.
+            // Short values are copied to the reader's stack anyway, so they are passed regardless of the limit.
             let isShown = byteCount <= limit || byteCount < 1000
             #expect(isHit && seen.count == 1 && seen.first?.held == byteCount && seen.first?.got == (isShown ? byteCount : 0))
         }
@@ -88,12 +89,12 @@ import Testing
 
     private static func isUniform(_ bytes: UnsafeRawBufferPointer, _ info: EntryInfo) -> Bool {
         guard bytes.count == info.valueBytes, let first = bytes.first else { return false }
-        // The value also tells its stamp.
+        // The bytes of a value are derived from its stamp, so the two must match.
         return first == UInt8(truncatingIfNeeded: info.stamp.clock) && bytes.allSatisfy { $0 == first }
     }
 
-    /// What is held throughout is seen exactly once while another thread writes, and blocks of the index split and shrink.
-    @Test func iterationBesideAWriterSeesWhatIsHeldThroughout() async throws {
+    /// An entry that exists for the whole iteration is seen exactly once, even while another thread splits and shrinks index blocks.
+    @Test func iterationSeesStableEntriesOnceDuringConcurrentWrites() async throws {
         let fixture = try StoreFixture(shards: 1)
         let stable = (0..<400).map { fixture.key("stable \($0)") }
         for key in stable { fixture.apply(key, StoreFixture.stamp(1)) }

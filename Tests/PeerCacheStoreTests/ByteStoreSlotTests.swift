@@ -4,10 +4,11 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
+/// Tests adopting, transferring and releasing slots, and registering and clearing caches.
 @Suite struct ByteStoreSlotTests {
     typealias Fixture = StoreFixture
 
-    @Test func aForgottenSlotStartsAnew() throws {
+    @Test func releasedSlotStartsWithoutEntriesOrWatermarks() throws {
         let fixture = try Fixture()
         let keys = (0..<500).map { fixture.key("\($0)") }
         for key in keys { fixture.apply(key, Fixture.stamp(5)) }
@@ -19,13 +20,13 @@ import WireSamples
         #expect(fixture.store.memory.entries == 0)
         #expect(fixture.store.floor(of: keys[0].id.bucket) == .zero)
         fixture.store.adopt(fixture.slot)
-        // The same entries again, as a transfer brings them minutes later: no floor refuses them.
+        // A later transfer may bring the same entries back, so no watermark may reject them.
         for key in keys { #expect(fixture.apply(key, Fixture.stamp(5)) == .stored) }
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    /// What others dropped says nothing of a cache whose entries come anew, and what its sources dropped does.
-    @Test func aSlotThatIsHeldForOthersTakesWhatComesAnew() throws {
+    /// During a transfer, a cache's entries are checked against the watermarks of their sources, not against those of other caches.
+    @Test func transferIgnoresExistingWatermarksOfSlot() throws {
         let fixture = try Fixture(), store = fixture.store
         let other = try store.register("others")
         func raiseFloors(to milliseconds: Int) {
@@ -39,17 +40,17 @@ import WireSamples
         store.enter(fixture.slot, [fixture.cache])
         #expect(fixture.apply(first, Fixture.stamp(50)) == .stored)
         #expect(fixture.apply(foreign, Fixture.stamp(99)) == .forgotten)
-        // The floor of a page of one source, and what another one has that did not hear of it.
+        // One source sends its watermark, and another source that missed the removal sends an older entry.
         raiseFloors(to: 70)
         #expect(fixture.apply(second, Fixture.stamp(60)) == .forgotten)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)
         let isDropped = fixture.drop(second)
         #expect(isDropped && fixture.apply(second, Fixture.stamp(79)) == .forgotten)
-        // What others drop meanwhile is their own affair.
+        // Entries that other caches drop during the transfer have no effect on this cache.
         #expect(fixture.apply(foreign, Fixture.stamp(200)) == .stored)
         let isForeignDropped = fixture.drop(foreign)
         #expect(isForeignDropped && fixture.guardStamp(second) == Fixture.stamp(80))
-        // Begun again: what was dropped here was.
+        // Restarting the transfer does not forget the entries that were dropped during it.
         store.enter(fixture.slot, [fixture.cache])
         #expect(fixture.apply(second, Fixture.stamp(79)) == .forgotten)
         store.settle(fixture.slot) { $0 == fixture.cache }
@@ -58,7 +59,7 @@ import WireSamples
         #expect(store.checkInvariants() == nil)
     }
 
-    @Test func aSlotThatIsLetGoWhileItIsGatheredLeavesNothing() throws {
+    @Test func releasingSlotEndsItsTransfer() throws {
         let fixture = try Fixture(), key = fixture.key("a")
         fixture.store.raiseFloor(of: key.id.bucket, to: Fixture.stamp(100))
         fixture.store.enter(fixture.slot, [fixture.cache])
@@ -71,7 +72,7 @@ import WireSamples
         #expect(fixture.guardStamp(key) == Fixture.stamp(10))
     }
 
-    @Test func adoptingTwiceChangesNothing() throws {
+    @Test func adoptIsIdempotent() throws {
         let fixture = try Fixture()
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(1))
@@ -80,7 +81,7 @@ import WireSamples
         #expect(fixture.store.memory.slotsHeld == 1)
     }
 
-    @Test func aSlotIsBlankUntilSomethingIsWrittenToIt() throws {
+    @Test func slotIsBlankUntilItHasEntriesOrWatermarks() throws {
         let fixture = try Fixture(), key = fixture.key("a")
         #expect(fixture.store.isBlank(fixture.slot))
         fixture.apply(key, Fixture.stamp(5))
@@ -95,7 +96,7 @@ import WireSamples
         #expect(!fixture.store.isBlank(fixture.slot))
     }
 
-    @Test func floorsRiseOnlyAndOnlyInTheirBucket() throws {
+    @Test func watermarkOnlyRisesAndOnlyAffectsItsBucket() throws {
         let fixture = try Fixture()
         let (first, second) = (BucketIndex(hash: 0), BucketIndex(hash: 1 << 47))
         fixture.store.raiseFloor(of: first, to: Fixture.stamp(5))
@@ -106,7 +107,7 @@ import WireSamples
         #expect(fixture.store.floor(of: BucketIndex(hash: .max)) == .zero, "an absent slot has no floors")
     }
 
-    @Test func bucketsCoverEverythingHeldThroughout() throws {
+    @Test func iterationSeesStableEntriesOnceDespiteWritesBetweenBuckets() throws {
         for seed in Seeds.chosen(1...3) {
             var random = SeededRandom(seed: seed)
             let fixture = try Fixture()
@@ -114,7 +115,7 @@ import WireSamples
             for key in stable { fixture.apply(key, Fixture.stamp(1)) }
             var written = 0
             let seen = fixture.contents(of: fixture.slot) { _ in
-                // Entries come and go, others are replaced, the index and the entries move.
+                // Insert and drop entries between the buckets, so that the index is resized during the iteration.
                 for _ in 0..<40 {
                     written += 1
                     fixture.apply(fixture.key("new \(written)"), Fixture.stamp(written))
@@ -131,24 +132,24 @@ import WireSamples
         }
     }
 
-    @Test func deadEntriesAreDroppedRatherThanSeenSoThatTheFloorCoversThem() throws {
+    @Test func iterationDropsExpiredEntriesAndRaisesWatermark() throws {
         let fixture = try Fixture()
         let (dead, alive) = (fixture.key("dead"), fixture.key("alive"))
-        fixture.apply(alive, Fixture.stamp(-10_000))  // first, as writers drop what is due
+        fixture.apply(alive, Fixture.stamp(-10_000))  // Write this first, because a write drops expired entries.
         fixture.apply(dead, Fixture.stamp(-10_000), ttl: .seconds(1), now: Tick(Fixture.now.value &- 150))
         #expect(fixture.held(dead) != nil)
         #expect(fixture.contents(of: fixture.slot).map(\.key) == [alive.bytes])
         #expect(fixture.store.floor(of: dead.id.bucket) == Fixture.stamp(-10_000))
     }
 
-    @Test func anAbsentSlotHoldsNothing() throws {
+    @Test func slotThatIsNotHeldHasNoEntries() throws {
         let fixture = try Fixture()
         #expect(fixture.contents(of: Slot(hash: .max)).isEmpty)
     }
 
     // MARK: Caches
 
-    @Test func aNameHasOneIndex() throws {
+    @Test func registerReturnsStableIndexAndEnforcesLimits() throws {
         let fixture = try Fixture()
         #expect(try fixture.store.register("users") == fixture.cache)
         let other = try fixture.store.register("carts")
@@ -162,7 +163,7 @@ import WireSamples
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func equalKeysOfTwoCachesAreTwoKeys() throws {
+    @Test func equalKeysInDifferentCachesAreSeparateEntries() throws {
         let fixture = try Fixture()
         let other = try fixture.store.register("carts")
         let (mine, theirs) = (TestKey("a", hash: 1, cache: fixture.cache), TestKey("a", hash: 1, cache: other))
@@ -172,7 +173,7 @@ import WireSamples
         #expect(fixture.held(theirs)?.stamp == Fixture.stamp(2))
     }
 
-    @Test func aClearedCacheMissesAtOnceAndIsSweptLater() throws {
+    @Test func clearedEntriesMissImmediatelyAndAreSweptLater() throws {
         let fixture = try Fixture(shards: 4)
         let other = try fixture.store.register("carts")
         let keys = (0..<2000).map { fixture.key("\($0)") }

@@ -5,10 +5,11 @@ import WireSamples
 
 @testable import PeerCacheStore
 
+/// Tests how the store orders writes by their stamps, and how it handles writes that it cannot store.
 @Suite struct ByteStoreWriteTests {
     typealias Fixture = StoreFixture
 
-    @Test func anyOrderAndRepetitionEndsWithTheHighestStamp() throws {
+    @Test func highestStampWinsRegardlessOfOrderAndDuplicates() throws {
         for seed in Seeds.chosen(1...20) {
             var random = SeededRandom(seed: seed)
             let fixture = try Fixture()
@@ -27,7 +28,7 @@ import WireSamples
         }
     }
 
-    @Test func whatWasDroppedDoesNotComeBack() throws {
+    @Test func droppedEntryCannotBeRestored() throws {
         let fixture = try Fixture()
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(5))
@@ -40,7 +41,7 @@ import WireSamples
         #expect(fixture.store.memory.forgotten.floor == 2)
     }
 
-    @Test func aWriteThatCannotBeStoredStillRemovesTheOldValue() throws {
+    @Test func writeThatIsNotStoredStillRemovesOldValue() throws {
         let fixture = try Fixture(limit: 1 << 20)
         let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(1))
@@ -58,7 +59,7 @@ import WireSamples
         #expect(fixture.store.memory.forgotten.expired == 1)
     }
 
-    @Test func mintSeesTheGuardAndALowStampChangesNothing() throws {
+    @Test func mintReceivesLatestKnownStampAndLowerStampIsRejected() throws {
         let fixture = try Fixture()
         let key = fixture.key("a")
         fixture.store.raiseFloor(of: key.id.bucket, to: Fixture.stamp(3))
@@ -86,7 +87,7 @@ import WireSamples
         #expect(fixture.held(key)?.expiry == Tick(Fixture.now.value &+ 9))
     }
 
-    @Test func whatGetsNoStampChangesNothing() throws {
+    @Test func writeChangesNothingIfMintReturnsNil() throws {
         let fixture = try Fixture()
         let key = fixture.key("a"), bytes = key.bytes
         #expect(fixture.apply(key, Fixture.stamp(2)) == .stored)
@@ -103,7 +104,7 @@ import WireSamples
         #expect(fixture.guardStamp(key) == Fixture.stamp(2))
     }
 
-    @Test func absentSlotsAndUnknownCachesHoldNothing() throws {
+    @Test func writesToUnheldSlotsAndUnknownCachesAreRejected() throws {
         let fixture = try Fixture()
         let elsewhere = fixture.key("a", slot: Slot(hash: .max))
         #expect(fixture.apply(elsewhere, Fixture.stamp(1)) == .notHolder)
@@ -120,7 +121,7 @@ import WireSamples
         Duration.zero, .nanoseconds(1), .nanoseconds(-1), .seconds(Int64.max), .seconds(Int64.min), .milliseconds(64), .seconds(1 << 40),
         .seconds(137_000_000), .seconds(138_000_000),
     ])
-    func noTtlAndNoStampTraps(ttl: Duration) throws {
+    func extremeTTLsAndStampsDoNotTrap(ttl: Duration) throws {
         let fixture = try Fixture()
         for (number, clock) in [0, 1, 1 << 16, 63 << 16, Fixture.milliseconds << 16, 1 << 63, UInt64.max].enumerated() {
             for now in [Fixture.now, Tick(0), Tick(.max), Tick(Tick.horizon)] {
@@ -134,7 +135,7 @@ import WireSamples
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func expiryIsRoundedDownAndTheSameOnAllHolders() throws {
+    @Test func expiryIsDerivedFromStampAndRoundedDown() throws {
         let fixture = try Fixture()
         let key = fixture.key("a")
         for (ttl, ticks) in [(63, nil), (64, 1), (127, 1), (128, 2), (64_000, 1000)] as [(Int, UInt32?)] {
@@ -154,7 +155,7 @@ import WireSamples
         #expect(fixture.read(key, now: Tick(Fixture.now.value &- 1000)) != nil, "a clock stepped back does not end the longest life")
     }
 
-    @Test func hostileKeysOfOneHashCostBoundedWorkAndCrowdEachOther() throws {
+    @Test func collidingKeysEvictEachOtherWithoutGrowingIndex() throws {
         let fixture = try Fixture()
         for number in 0..<500 {
             let key = TestKey("\(number)", hash: 42, cache: fixture.cache)
@@ -167,7 +168,7 @@ import WireSamples
         #expect(fixture.store.memory.counted < 4 << 20, "the index does not grow for them")
     }
 
-    @Test func hostileKeysOfOneSlotAreAllHeld() throws {
+    @Test func manyKeysInOneSlotAreAllStored() throws {
         let fixture = try Fixture()
         for number in 0..<5000 {
             fixture.apply(fixture.key("\(number)"), Fixture.stamp(number))

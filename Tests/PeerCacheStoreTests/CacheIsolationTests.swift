@@ -5,6 +5,7 @@ import Testing
 
 /// One cache's expiry and memory use must not cost another cache its entries.
 @Suite struct CacheIsolationTests {
+    /// A store with two caches, one for sessions and one for products.
     private struct Shop {
         let store: ByteStore
         let sessions: CacheIndex, products: CacheIndex

@@ -4,6 +4,7 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
+/// Tests the bucket digests that replicas compare.
 @Suite struct DigestTests {
     typealias Fixture = StoreFixture
 
@@ -11,12 +12,12 @@ import WireSamples
         BucketIndex.all(of: fixture.slot).compactMap { fixture.store.summary(of: $0, now: Fixture.now) }
     }
 
-    /// Two holders of the same entries agree, in whatever order they came, and however late one of them heard of the newest.
+    /// Replicas with the same entries have equal digests, regardless of the order in which the writes arrived.
     @Test(arguments: Seeds.chosen(1...5))
-    func holdersOfTheSameEntriesAgree(seed: UInt64) throws {
+    func replicasWithSameEntriesHaveMatchingDigests(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let (one, other) = (try Fixture(), try Fixture())
-        // Stamps over 40 units of 65 s.
+        // Spread the stamps over 40 time units of 65 s each.
         var writes = (0..<600).map { number in
             (
                 key: "\(number % 150)", stamp: Fixture.stamp(Int.random(in: 0..<40 * 65_536, using: &random), origin: UInt32(number)),
@@ -36,7 +37,7 @@ import WireSamples
         let digests = [one, other].map(summaries)
         #expect(digests[0].count == 8)
         for (left, right) in zip(digests[0], digests[1]) { #expect(!left.differs(from: right), "PEERCACHE_SEED=\(seed)") }
-        // One of them hears of one thing more.
+        // One replica receives an additional write.
         one.apply(one.key("another"), Fixture.stamp(40 * 65_536 + 1))
         let after = summaries(one)
         #expect(zip(after, digests[1]).count { $0.differs(from: $1) && $1.differs(from: $0) } == 1, "PEERCACHE_SEED=\(seed)")

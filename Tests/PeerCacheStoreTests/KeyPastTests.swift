@@ -3,12 +3,12 @@ import Testing
 
 @testable import PeerCacheStore
 
-/// Whether a store tells why a key has no value: for each reason 100,000 misses of a store that holds three times as many entries; a tenth of that where
-/// nothing is optimised.
+/// Tests that the store reports why a key has no value. For each cause, it checks 100,000 misses in a store that was filled with three
+/// times as many entries. Debug builds use a tenth of these numbers.
 @Suite struct KeyPastTests {
     private static let count = _isDebugAssertConfiguration() ? 10_000 : 100_000
 
-    /// A store that is full, with one cache and all slots, and a clock that goes on with the writes.
+    /// A full store with one cache and all slots, and a clock that advances with the writes.
     private final class Subject {
         let store: ByteStore, cache: CacheIndex
         var milliseconds = StoreFixture.milliseconds, writes: UInt64 = 0
@@ -44,7 +44,7 @@ import Testing
             }
         }
 
-        /// Of the keys that are not held: how many there are, and the share whose fate is this one.
+        /// Returns the number of keys that miss, and the fraction of those for which the store reports the given cause.
         func misses(_ kind: String, _ fate: KeyFate?) -> (count: Int, right: Double) {
             var misses = 0, right = 0
             for number in 0..<KeyPastTests.count {
@@ -63,15 +63,15 @@ import Testing
         }
     }
 
-    @Test func neverHeld() throws {
+    @Test func keyThatWasNeverStoredHasNoCause() throws {
         let subject = try Subject()
-        subject.put("others", 0..<Self.count)  // others have gone for them
+        subject.put("others", 0..<Self.count)  // These writes evict other keys, which records their causes.
         let (count, right) = subject.misses("never", nil)
         #expect(count == Self.count && right >= 0.95, "\(right)")
         #expect(subject.store.checkInvariants() == nil)
     }
 
-    @Test func evicted() throws {
+    @Test func reportsEviction() throws {
         let subject = try Subject()
         subject.put("evicted", 0..<Self.count)
         var others = 0
@@ -83,7 +83,7 @@ import Testing
         #expect(count > Self.count * 9 / 10 && right >= 0.95, "\(right) of \(count)")
     }
 
-    @Test func expired() throws {
+    @Test func reportsExpiry() throws {
         let subject = try Subject()
         subject.put("expired", 0..<Self.count, ttl: .seconds(10))
         subject.milliseconds += 11_000
@@ -93,7 +93,7 @@ import Testing
         #expect(count == Self.count && right >= 0.95, "\(right)")
     }
 
-    @Test func removed() throws {
+    @Test func reportsRemoval() throws {
         let subject = try Subject()
         subject.put("removed", 0..<Self.count)
         for number in 0..<Self.count {
@@ -102,24 +102,24 @@ import Testing
                 _ = subject.store.applyTombstone($0, $1, stamp: stamp, keep: subject.now.later(by: 10_000), now: subject.now)
             }
         }
-        subject.upkeep()  // most removals are too many to be kept for themselves
+        subject.upkeep()  // This collects most of the tombstones, because they exceed their share of the limit.
         let (count, right) = subject.misses("removed", .removed)
         #expect(count == Self.count && right >= 0.95, "\(right)")
     }
 
-    @Test func removedByTag() throws {
+    @Test func reportsTagRemoval() throws {
         let subject = try Subject()
         subject.put("tagged", 0..<Self.count, tags: ValueTags(hashes: [77]))
         subject.milliseconds += 1
         subject.store.removeTag(77, through: subject.milliseconds << 16)
         #expect(subject.misses("tagged", .tagged) == (Self.count, 1))
-        // They go one by one, as others need the room.
+        // The removed values are dropped one by one as new values need the room.
         subject.put("others", 0..<Self.count)
         let (count, right) = subject.misses("tagged", .tagged)
         #expect(count == Self.count && right >= 0.95, "\(right)")
     }
 
-    @Test func removedWithItsCache() throws {
+    @Test func reportsClearedCacheAsRemoval() throws {
         let subject = try Subject()
         subject.put("cleared", 0..<1000)
         subject.store.raiseCacheFloor(subject.cache, to: subject.stamp())
@@ -130,8 +130,8 @@ import Testing
         #expect(subject.with("cleared", 999) { subject.store.past($0, $1, now: subject.now) }?.fate == .removed)
     }
 
-    /// The last event counts, and what came of a key before its present value is still known.
-    @Test func laterEventsReplaceEarlierOnes() throws {
+    /// The latest cause is reported, and it is still available after the key has been written again.
+    @Test func latestCauseReplacesEarlierCauses() throws {
         let subject = try Subject()
         subject.put("key", 0..<1, ttl: .seconds(1))
         subject.milliseconds += 2000
@@ -149,8 +149,8 @@ import Testing
         #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.fate == .removed)
     }
 
-    /// Some hundred entries, of which one goes every five seconds: the last one's time is known exactly, wherever its line has it.
-    @Test func smallStoresKnowWhatWentAndWhen() throws {
+    /// One entry expires every five seconds. The time of the latest expiry must be accurate, whichever cell of its line it is in.
+    @Test func smallStoreReportsCauseAndTime() throws {
         let store = try ByteStore(limit: 4 << 20, shards: 1), cache = try store.register("users")
         store.adoptAll()
         var milliseconds = StoreFixture.milliseconds
@@ -168,8 +168,7 @@ import Testing
         #expect(store.checkInvariants() == nil)
     }
 
-    /// A byte for each entry that is held.
-    @Test func costsOneByteForAnEntry() throws {
+    @Test func removalCausesTakeAtMostOneBytePerEntry() throws {
         let subject = try Subject()
         let memory = subject.store.memory
         #expect(subject.store.fateBytes <= memory.entries, "\(subject.store.fateBytes) bytes for \(memory.entries) entries")

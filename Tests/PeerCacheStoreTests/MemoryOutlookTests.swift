@@ -5,15 +5,15 @@ import Testing
 
 @testable import PeerCacheStore
 
-/// What a store says of half and double its memory, beside what stores of these sizes do. `PEERCACHE_TRACES` names a folder of recorded
-/// requests (`NAME.bin`, unpacked; the format is in `Benchmarks/README.md`), which are replayed, too.
+/// Compares a store's hit ratio estimates for half and double its memory with real stores of those sizes. If `PEERCACHE_TRACES` names a
+/// folder of unpacked traces (`NAME.bin`, in the format that `Benchmarks/README.md` describes), they are replayed too.
 @Suite struct MemoryOutlookTests {
     struct Request {
         var key: UInt32
         var bytes: Int
     }
 
-    /// Share of the reads that hit, and what the store says of other sizes.
+    /// Returns the measured hit ratio, and the store's estimates for half and double the memory.
     private static func replay(_ requests: [Request], limit: Int, _ policy: PolicyKind) throws -> (
         hits: Double, half: Double, double: Double
     ) {
@@ -47,12 +47,12 @@ import Testing
         #expect(abs(said.double - double) <= 0.02, "\(name): double the memory hits \(double), said was \(said.double)")
     }
 
-    /// Few keys are read often, as in most applications, and some are scanned once. Stores of less than some 10 MiB have samples of a few hundred keys, and are told
-    /// less exactly.
-    @Test(arguments: PolicyKind.allCases) func isWithinTwoPoints(policy: PolicyKind) throws {
+    /// As in most applications, a few keys are hot and some are only read once. The store has 12 MiB, because below about 10 MiB the sample
+    /// has only a few hundred keys and the estimates are less accurate.
+    @Test(arguments: PolicyKind.allCases) func estimatesAreWithinTwoPercentagePoints(policy: PolicyKind) throws {
         var random = SeededRandom(seed: 5)
         let requests = (0..<200_000).map { number -> Request in
-            // The number of a key grows as a power of a random number: the shares of the keys fall as its inverse does.
+            // Raising the key count to a uniform random power makes the popularity of key n proportional to 1/n.
             let uniform = Double(random.next() >> 11) / Double(1 << 53)
             let key = number.isMultiple(of: 20) ? UInt32(1_000_000 + number) : UInt32(pow(120_000, uniform))
             return Request(key: key, bytes: 100 + Int(key % 7) * 150)
@@ -60,12 +60,12 @@ import Testing
         try compare(requests, limit: 12 << 20, policy, "\(policy)")
     }
 
-    /// Values that expire would not be there with more memory either.
-    @Test func whatExpiresIsNoReasonForMoreMemory() throws {
+    /// Expired values would also be misses with more memory.
+    @Test func expiredValuesDoNotAffectEstimate() throws {
         let store = try ByteStore(limit: 4 << 20, shards: nil), cache = try store.register("users")
         store.adoptAll()
         let value = [UInt8](repeating: 1, count: 200)
-        // Twice as many keys as there is room for, in turn; each is over when its turn comes again.
+        // Loop over twice as many keys as fit. Each value expires before its key is read again.
         var hits = 0
         for round in 0..<4 {
             for key in 0..<UInt32(16_000) {
@@ -82,8 +82,8 @@ import Testing
         #expect(hits == 0 && store.outlook(store.memory) == MemoryOutlook())
     }
 
-    /// More memory is not for a cache that has a quota.
-    @Test func whatAQuotaEvictsIsNoReasonForMoreMemory() throws {
+    /// A cache with a quota would not benefit from more memory.
+    @Test func quotaEvictionsDoNotAffectEstimate() throws {
         let store = try ByteStore(limit: 8 << 20, shards: nil), cache = try store.register("users")
         store.adoptAll()
         try store.setQuota(cache, 1 << 20)
@@ -99,8 +99,8 @@ import Testing
         #expect(store.outlook(store.memory) == MemoryOutlook())
     }
 
-    /// The store has three quarters of the memory.
-    @Test(arguments: [1, 4, 64, 1024]) func takesAHalfPercentOfTheMemory(megabytes: Int) throws {
+    /// The factor 4/3 converts the store's limit to the peer's memory, of which the store gets three quarters.
+    @Test(arguments: [1, 4, 64, 1024]) func sampleTakesAtMostHalfAPercentOfMemory(megabytes: Int) throws {
         #expect(MemorySample.charge(limit: megabytes << 20) <= (megabytes << 20) * 4 / 3 / 200)
     }
 
@@ -111,8 +111,8 @@ import Testing
         }
     }()
 
-    /// Stores that hold some thousand entries, as those of peers do.
-    @Test(.enabled(if: !traces.isEmpty, "PEERCACHE_TRACES names no folder with traces"), arguments: traces) func agreesWithTraces(
+    /// The stores in this test hold thousands of entries, like those of real peers.
+    @Test(.enabled(if: !traces.isEmpty, "PEERCACHE_TRACES names no folder with traces"), arguments: traces) func estimatesMatchTraces(
         path: String
     ) throws {
         let data = try Data(contentsOf: URL(fileURLWithPath: path))

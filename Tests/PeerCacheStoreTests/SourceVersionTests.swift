@@ -5,7 +5,7 @@ import PeerCacheTestTools
 import Testing
 import WireSamples
 
-/// Versions of the data source decide before stamps.
+/// Tests that source versions take precedence over stamps.
 @Suite struct SourceVersionTests {
     private struct Write: Hashable {
         var version: UInt64
@@ -38,7 +38,7 @@ import WireSamples
         }
     }
 
-    @Test func anyOrderEndsWithTheHighestVersionAndOfThoseTheHighestStamp() throws {
+    @Test func highestVersionWinsAndStampsBreakTies() throws {
         for seed in Seeds.chosen(1...50) {
             var random = SeededRandom(seed: seed)
             let fixture = try fixture(), key = fixture.key("a")
@@ -47,7 +47,7 @@ import WireSamples
             }
             for _ in 0..<3 {
                 for write in writes.shuffled(using: &random) {
-                    // Long values lie in several pieces.
+                    // Include long values, which are stored as chains of chunks.
                     apply(write, key, fixture, bytes: Bool.random(using: &random) ? 10 : 20_000)
                 }
             }
@@ -56,18 +56,18 @@ import WireSamples
         }
     }
 
-    @Test func whatContradictsStampsCountsAsForgottenLater() throws {
+    @Test func rejectedLowerVersionRaisesWatermarkAboveItsStamp() throws {
         let fixture = try fixture(), key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
         #expect(apply(Write(version: 5, stamp: 15), key, fixture) == .superseded)
         let dropped = fixture.drop(key)
         #expect(dropped)
-        // Another holder may still have 5 under stamp 15: whoever asks both must not take that for the newest.
+        // Another replica may still have version 5 with stamp 15. A read from both replicas must not treat that as the newest.
         #expect(fixture.guardStamp(key) > StoreFixture.stamp(15))
     }
 
-    /// As the journal's removals are: whatever comes of an older stamp stays away, whatever its version.
-    @Test func aRemovalWithoutVersionDropsWhatIsHeldAndWhatComesLate() throws {
+    /// The journal's removals have no version. They reject every write with an older stamp, whatever its version.
+    @Test func unversionedRemovalDropsEntryAndRejectsOlderWrites() throws {
         let fixture = try fixture(), key = fixture.key("a"), other = fixture.key("b")
         apply(Write(version: 7, stamp: 12), key, fixture)
         #expect(fixture.applyTombstone(key, StoreFixture.stamp(11)) == .superseded)
@@ -79,17 +79,17 @@ import WireSamples
         #expect(apply(Write(version: 1, stamp: 15), other, fixture) == .stored)
     }
 
-    @Test func aClearedVersionDoesNotStandInTheWay() throws {
+    @Test func clearedEntryDoesNotBlockLowerVersion() throws {
         let fixture = try fixture(), key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
         fixture.store.raiseCacheFloor(fixture.cache, to: StoreFixture.stamp(20))
         #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .forgotten)
         #expect(apply(Write(version: 3, stamp: 21), key, fixture) == .stored)
-        // A higher version of before the clearing stays away.
+        // A higher version that was written before the clear is still rejected.
         #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .superseded)
     }
 
-    @Test func anOwnersWriteOfALowerVersionChangesNothing() throws {
+    @Test func setWithLowerVersionChangesNothing() throws {
         let fixture = try fixture(), key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
         let value = withUnsafeBytes(of: UInt64(6).bigEndian) { Array($0) } + [1]
@@ -99,8 +99,8 @@ import WireSamples
         #expect(held(key, fixture) == Write(version: 7, stamp: 12))
     }
 
-    /// Each repairs with what the other has; 5 under the higher stamp must not win, wherever it is.
-    @Test(arguments: [true, false]) func repairTakesAndShipsTheHigherVersion(isHigherHere: Bool) throws {
+    /// Version 5 has the higher stamp, but it must lose the repair, whichever replica has it.
+    @Test(arguments: [true, false]) func repairKeepsAndSendsHigherVersion(isHigherHere: Bool) throws {
         let (here, there) = (try fixture(), try fixture()), key = here.key("a")
         let (high, low) = (Write(version: 7, stamp: 12), Write(version: 5, stamp: 15))
         apply(isHigherHere ? high : low, key, here)
@@ -118,7 +118,7 @@ import WireSamples
         #expect(shipped == (isHigherHere ? [StoreFixture.stamp(12)] : []))
     }
 
-    @Test func aQuorumReadTakesTheHigherVersionAndBringsItUp() throws {
+    @Test func quorumReadReturnsHigherVersionAndWritesItBack() throws {
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
         let (low, high) = (StoreFixture.stamp(15), StoreFixture.stamp(12))
         var read = QuorumRead(scheme, voters: 3)

@@ -1,7 +1,7 @@
 import PeerCacheCore
 import PeerCacheStore
 
-/// A store with one cache and one adopted slot, and short words for what tests do with it.
+/// A store with one cache and one adopted slot, and shorthands for the operations that tests need.
 struct StoreFixture {
     let store: ByteStore
     let cache: CacheIndex
@@ -16,17 +16,17 @@ struct StoreFixture {
         store.adopt(slot)
     }
 
-    /// A stamp that many milliseconds after the tests' time.
+    /// Returns a stamp that is `offset` milliseconds after the tests' fixed time.
     static func stamp(_ offset: Int, origin: UInt32 = 1) -> Stamp {
         Stamp(clock: (milliseconds &+ UInt64(bitPattern: Int64(offset))) << 16, origin: origin)
     }
 
-    /// The hash is the text's, within `slot` unless another is given.
+    /// Returns a key whose hash is derived from `text` and falls into the given slot, or by default into the fixture's slot.
     func key(_ text: String, slot: Slot? = nil) -> TestKey {
         TestKey(text, hash: UInt64((slot ?? self.slot).index) << 50 | publicHash(text) >> 14, cache: cache)
     }
 
-    /// The half of a hash that the store keeps, which is what iteration shows.
+    /// Returns the upper half of a hash. The store keeps only that half, so iteration reports hashes in this form.
     static func kept(_ hash: UInt64) -> UInt64 { hash & ~0xFFFF_FFFF }
 
     @discardableResult
@@ -61,7 +61,7 @@ struct StoreFixture {
 }
 
 extension ByteStore {
-    /// As ``visit(_:_:now:upTo:withTags:_:)``, with the body's result; nil: a miss.
+    /// Like ``visit(_:_:now:upTo:withTags:_:)``, but returns the result of `body`, or `nil` for a miss.
     func withValue<Result>(_ id: KeyID, _ key: [UInt8], now: Tick, _ body: (EntryInfo, RawSpan) -> Result) -> Result? {
         var result: Result? = nil
         visit(id, key, now: now) { result = body($0, $1) }
@@ -69,7 +69,7 @@ extension ByteStore {
     }
 }
 
-/// A key of the tests: any bytes under any hash.
+/// A key whose hash the test chooses independently of its bytes.
 struct TestKey: Hashable {
     var id: KeyID
     var bytes: [UInt8]

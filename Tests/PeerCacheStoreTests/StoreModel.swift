@@ -2,13 +2,13 @@ import PeerCacheCore
 
 @testable import PeerCacheStore
 
-/// What ``ByteStore`` must hold, as two dictionaries: what is held, and the floors. Naive and slow; one shard.
+/// A simple, slow reference model of a ``ByteStore`` with one shard. It keeps the entries and watermarks in dictionaries.
 struct StoreModel {
     struct Held {
         var info: EntryInfo
         var fill: UInt8
         var charge: Int
-        /// Position in the order of use (values) or writing (tombstones).
+        /// The entry's position in the order of use for a value, or in the order of writing for a tombstone.
         var order: Int
     }
 
@@ -30,7 +30,7 @@ struct StoreModel {
         case tombstone(keep: Tick)
     }
 
-    // MARK: What must be read
+    // MARK: Reads
 
     func isCleared(_ key: TestKey, _ entry: Held) -> Bool { entry.info.stamp <= cacheFloors[key.id.cache] ?? .zero }
 
@@ -55,7 +55,7 @@ struct StoreModel {
 
     // MARK: Writes
 
-    /// What a write pushed out: so many of the least recently used, or these.
+    /// The entries that a write has evicted, either as a number of least recently used entries or as a list of keys.
     enum Evictions {
         case leastRecent(Int)
         case keys([TestKey])
@@ -78,7 +78,7 @@ struct StoreModel {
             (info.valueBytes, fill) = (bytes, byte)
             isDead = isDead || bytes > limit / 8
             if let ttl {
-                // The tests' ttls are whole milliseconds and end within four years of `now`.
+                // The TTLs in these tests are whole milliseconds, and end within four years of `now`.
                 let milliseconds = Int64(ttl.components.seconds) * 1000 + ttl.components.attoseconds / 1_000_000_000_000_000
                 let expiry = Tick(milliseconds: UInt64(max(0, Int64(stamp.milliseconds) + milliseconds)))
                 info.expiry = expiry
@@ -99,7 +99,7 @@ struct StoreModel {
         return .stored
     }
 
-    /// The sizes that pages are cut into, simply as a list.
+    /// The chunk size classes, listed explicitly instead of computed as in the store.
     private static let sizes =
         Array(stride(from: 16, through: 128, by: 8)) + [144, 160, 176, 192, 208, 224, 240, 256, 288, 320, 352, 384, 416, 448, 480, 512]
         + [576, 640, 704, 768, 832, 896, 960, 1024, 1152, 1280, 1408, 1536, 1664, 1792, 1920, 2048, 2336, 2728, 3272, 4096]
@@ -135,7 +135,7 @@ struct StoreModel {
         floors = floors.filter { $0.key / floorsPerSlot != slot.index }
     }
 
-    // MARK: Room
+    // MARK: Eviction
 
     mutating func evict(_ evictions: Evictions, sparing key: TestKey?) {
         switch evictions {

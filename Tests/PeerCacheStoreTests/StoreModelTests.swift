@@ -6,29 +6,30 @@ import WireSamples
 
 @testable import PeerCacheStore
 
-/// Random operations against ``StoreModel``: every answer must agree, and every hundredth operation everything held.
+/// Runs random operations against both the store and a ``StoreModel``. Every result must match, and the complete contents are compared
+/// after every 100 operations.
 ///
-/// 1,100,000 operations; `PEERCACHE_OPERATIONS` is another number for each of the eleven runs, for example under Thread Sanitizer.
+/// Each run has 100,000 operations. Set `PEERCACHE_OPERATIONS` to change that number, for example under Thread Sanitizer.
 @Suite struct StoreModelTests {
     static let operations = ProcessInfo.processInfo.environment["PEERCACHE_OPERATIONS"].flatMap { Int($0) } ?? 100_000
 
     @Test(arguments: Seeds.chosen(1...4))
-    func agreesWithTheModelWhenEverythingFits(seed: UInt64) throws {
+    func matchesModelWhenEverythingFits(seed: UInt64) throws {
         var run = try ModelRun(seed: seed, limit: 64 << 20, floorsPerSlot: 8, keys: 120, valueBytesMax: 300)
         run.perform(Self.operations)
         #expect(run.store.memory.evictions == 0)
     }
 
     @Test(arguments: Seeds.chosen(1...4))
-    func agreesWithTheModelWhenTheLeastRecentlyUsedIsEvicted(seed: UInt64) throws {
+    func matchesModelWithExactLRUEviction(seed: UInt64) throws {
         var run = try ModelRun(seed: seed, limit: 3 << 20, floorsPerSlot: 2, keys: 120, valueBytesMax: 100_000)
         run.perform(Self.operations)
         #expect(run.store.memory.evictions > Self.operations / 1000)
     }
 
-    /// Whatever the policy chooses: what it evicted is gone, with a floor in its place, and nothing else is.
+    /// Whichever victims the policy chooses, only they may disappear, and the watermark must cover them.
     @Test(arguments: PolicyKind.allCases)
-    func agreesWithTheModelUnderEachPolicyWithQuotas(policy: PolicyKind) throws {
+    func matchesModelWithEachPolicyAndQuotas(policy: PolicyKind) throws {
         var run = try ModelRun(
             seed: Seeds.chosen(7...7)[0], limit: 3 << 20, floorsPerSlot: 2, keys: 120, valueBytesMax: 100_000, policy: policy)
         run.perform(Self.operations)
@@ -36,6 +37,7 @@ import WireSamples
     }
 }
 
+/// One seeded run that applies the same random operations to a store and to its model.
 private struct ModelRun {
     let store: ByteStore
     private var model: StoreModel
@@ -45,7 +47,7 @@ private struct ModelRun {
     private let slots: [Slot]
     private let caches: [CacheIndex]
     private let valueBytesMax: Int
-    /// Every hit moves, so the model knows what is evicted; no quotas.
+    /// Whether the store uses exact LRU without quotas, so that the model can predict the victims.
     private let isExact: Bool
     private let limit: Int
     private var quotas: [CacheIndex: Int] = [:]
@@ -53,7 +55,7 @@ private struct ModelRun {
     private var clock: UInt64 = 0
     private var step = 0
 
-    /// - Parameter policy: nil: exact LRU.
+    /// - Parameter policy: The eviction policy, or `nil` for exact LRU.
     init(seed: UInt64, limit: Int, floorsPerSlot: Int, keys count: Int, valueBytesMax: Int, policy: PolicyKind? = nil) throws {
         self.seed = seed
         self.limit = limit
@@ -67,7 +69,7 @@ private struct ModelRun {
         for number in 0..<count {
             let slot = UInt64(slots[number % slots.count].index)
             var hash = slot << 50 | random.next() >> 14
-            if number % 10 == 9, let other = keys.last?.id.hash { hash = other }  // equal hashes, other bytes
+            if number % 10 == 9, let other = keys.last?.id.hash { hash = other }  // Give some different keys the same hash.
             let text = number == 3 ? "" : number == 5 ? String(repeating: "long", count: 257) : "key-\(number)"
             for cache in caches { keys.append(TestKey(text, hash: hash, cache: cache)) }
         }
@@ -92,7 +94,7 @@ private struct ModelRun {
         }
     }
 
-    /// Reports the first difference and ends the run.
+    /// Returns whether the values are equal. If not, it records an issue, and the caller ends the run.
     private func agree<T: Equatable>(_ theirs: T, _ ours: T, _ what: String) -> Bool {
         if theirs == ours { return true }
         Issue.record("\(what): store \(theirs), model \(ours), step \(step). Replay: PEERCACHE_SEED=\(seed)")
@@ -137,7 +139,7 @@ private struct ModelRun {
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: UInt32(pick(3)))
             store.raiseCacheFloor(key.id.cache, to: stamp)
             model.cacheFloors[key.id.cache] = max(stamp, model.cacheFloors[key.id.cache] ?? .zero)
-            // Where the model asks what was evicted, nothing that was cleared must be held.
+            // If the model infers the victims from missing keys, sweep first, so that cleared entries are not mistaken for victims.
             return agree(store.cacheFloor(key.id.cache), model.cacheFloors[key.id.cache] ?? .zero, "cache floor")
                 && (isExact || sweep(evictionsBefore: store.memory.evictions))
         }
@@ -155,7 +157,7 @@ private struct ModelRun {
 
     private mutating func keep() -> Tick { Tick(now.value &+ UInt32(pick(2000))) }
 
-    /// Of another peer: late, ahead, or the very stamp that is held.
+    /// Returns a stamp from another peer, which may be old, new, or equal to the key's latest known stamp.
     private mutating func foreignStamp(_ key: TestKey) -> Stamp {
         switch pick(10) {
         case 0: model.guardStamp(key)
@@ -195,7 +197,7 @@ private struct ModelRun {
             && quotasAreKept() && agree(store.held(key.id, bytes), model.visible(key)?.info, "held after write")
     }
 
-    /// A writer drops what is due before it looks for its key, but not many at once.
+    /// Expires entries in the model as a write does in the store. A write drops only a few, so a larger backlog is expired explicitly.
     private mutating func expireBeforeWrite(_ key: TestKey) {
         guard model.slots.contains(key.id.slot.index) else { return }
         let (before, now) = (model, now)
@@ -220,7 +222,7 @@ private struct ModelRun {
         return agree(result, .hit(expected.info), "copy") && agree(last, expected.fill, "last byte")
     }
 
-    /// What the store evicted. The model knows itself in which order if that is exact.
+    /// Returns what the store has evicted. With exact LRU the number is enough, because the model can predict the victims.
     private func evictions(since before: Int, sparing spared: TestKey?) -> StoreModel.Evictions {
         let count = store.memory.evictions - before
         if isExact || count == 0 { return .leastRecent(count) }
@@ -248,7 +250,7 @@ private struct ModelRun {
         return quotasAreKept()
     }
 
-    /// Only where entries are evicted anyway.
+    /// Changes the memory limit, but only in runs whose store is small enough to evict anyway.
     private mutating func changeLimit() -> Bool {
         guard limit < 8 << 20 else { return true }
         let (bytes, before) = (2 << 20 + pick(2 << 20), store.memory.evictions)

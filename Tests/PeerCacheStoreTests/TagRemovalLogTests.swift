@@ -84,7 +84,7 @@ import Testing
         #expect(fixture.read(stored) == nil && fixture.read(late) == nil)
         #expect(store(loaded, tags: [tag(-1)], at: 3, kind: .fill) == .forgotten)
         #expect(store(loaded, tags: [tag(-1)], at: 30, kind: .fill) == .stored)
-        // An old value that another peer hands over has been checked there.
+        // An old value from a handoff is accepted, because the previous owner has already checked its tags.
         let handedOver = fixture.key("handed over", slot: Slot(index: 1))
         if let slot = Slot(index: 1) { fixture.store.adopt(slot) }
         store(handedOver, tags: [tag(-2)], at: 1)
@@ -104,7 +104,7 @@ import Testing
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func pagesCarryAnyNumberOfTags() throws {
+    @Test func transfersCarryAnyNumberOfTags() throws {
         let counts = [1, 7, 8, 128]
         for count in counts { store(fixture.key("\(count)"), tags: (0..<count).map(tag), at: count, bytes: count) }
         let page = try #require(fixture.store.page(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in [0] })
@@ -119,7 +119,7 @@ import Testing
         #expect(found.sorted() == counts)
     }
 
-    @Test func malformedTagsAndRemovalsAreRefused() throws {
+    @Test func malformedTagsAndRemovalsAreRejected() throws {
         for length in [4, 12, 5 * 8, 193 * 8, 256 * 8] {
             #expect([UInt8](repeating: 1, count: length).withUnsafeBytes { ValueTags($0) } == nil)
         }

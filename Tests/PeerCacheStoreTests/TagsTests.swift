@@ -3,7 +3,7 @@ import PeerCacheProtocol
 import PeerCacheStore
 import Testing
 
-/// Values with tags: they lie beside the value, travel with it, and a removal of one of them makes it a miss.
+/// Tests that tags are stored and transferred with their value, and that removing one of them turns the value into a miss.
 @Suite struct TagsTests {
     private let fixture: StoreFixture
 
@@ -20,8 +20,8 @@ import Testing
         }
     }
 
-    /// Around the borders of what is read without a lock, of chunks and of pieces.
-    @Test(arguments: [0, 1, 7]) func valuesComeBackWithAndWithoutThem(count: Int) throws {
+    /// The lengths are near the size limits of lock-free reads, chunks and pieces.
+    @Test(arguments: [0, 1, 7]) func valuesRoundTripWithAndWithoutTags(count: Int) throws {
         let tags = ValueTags(hashes: (0..<count).map { UInt32($0) &* 0x9E37_79B1 })
         #expect(tags.count == count)
         let lengths = [0, 1, 8, 950, 1_000] + Array(4_040...4_100) + Array(8_150...8_200) + [70_000, 200_000]
@@ -56,7 +56,7 @@ import Testing
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func aRemovalIsComparedWithTheValuesStamp() {
+    @Test func tagRemovalAppliesOnlyToOlderValues() {
         let (one, both, other, none) = (fixture.key("one"), fixture.key("both"), fixture.key("other"), fixture.key("none"))
         apply(one, tags: [1], StoreFixture.stamp(1))
         apply(both, tags: [1, 2], StoreFixture.stamp(2))
@@ -65,10 +65,10 @@ import Testing
         fixture.store.removeTag(1, through: StoreFixture.stamp(10).clock)
         for key in [one, both] { #expect(fixture.read(key) == nil && fixture.held(key) == nil) }
         for key in [other, none] { #expect(fixture.read(key) != nil && fixture.held(key) != nil) }
-        // Whoever saw the value finds another guard, and nothing older than the value is taken in.
+        // The latest known stamp changes, so that an update notices the removal. Writes older than the value are rejected.
         #expect(fixture.guardStamp(both) > StoreFixture.stamp(2))
         #expect(apply(both, tags: [], StoreFixture.stamp(1)) == .forgotten)
-        // A load that began before the removal, and one that began after it.
+        // The result of a load that began before the removal is a miss, but that of a later load is a hit.
         apply(one, tags: [1], StoreFixture.stamp(9))
         #expect(fixture.read(one) == nil)
         apply(one, tags: [1], StoreFixture.stamp(11))
@@ -79,7 +79,7 @@ import Testing
         #expect(fixture.store.checkInvariants() == nil)
     }
 
-    @Test func whoTakesOverASlotGetsTagsAndRemovals() throws {
+    @Test func takeoverTransfersTagsAndTagRemovals() throws {
         let target = try StoreFixture(), request = PullRequest(slots: [fixture.slot], bucket: 0)
         let keys = (0..<40).map { fixture.key("\($0)") }
         for (number, key) in keys.enumerated() { apply(key, tags: number % 2 == 0 ? [1, 2] : [3], StoreFixture.stamp(number)) }
@@ -101,7 +101,7 @@ import Testing
     }
 
     /// The legacy clocks have false positives, but a value that one of them removes must not affect other keys.
-    @Test func fewOthersGoWithManyRemovals() {
+    @Test func legacyRemovalsHaveFewFalsePositives() {
         for tag in 0..<1_000 as Range<UInt32> { fixture.store.removeTag(tag &* 2_654_435_761, through: StoreFixture.stamp(100).clock) }
         var gone = 0
         for number in 0..<5_000 {

@@ -5,10 +5,10 @@ import WireSamples
 
 @testable import PeerCacheStore
 
-/// The wheel against a sorted list, over years of virtual time.
+/// Compares the timer wheel with a simple model over years of virtual time.
 @Suite struct TimerWheelTests {
     @Test(arguments: Seeds.chosen(1...40))
-    func agreesWithASortedList(seed: UInt64) {
+    func matchesModel(seed: UInt64) {
         var run = WheelRun(seed: seed, entries: 300)
         for step in 0..<4000 {
             if let problem = run.step() {
@@ -18,7 +18,7 @@ import WireSamples
         }
     }
 
-    @Test func aMillionDueAtOnceComeInSlices() {
+    @Test func massExpiryIsReturnedInBoundedSlices() {
         var run = WheelRun(seed: 1, entries: 100_000)
         for handle in 0..<100_000 { run.insert(handle, after: UInt32(1000 + handle % 16)) }
         run.now &+= 2000
@@ -32,6 +32,7 @@ import WireSamples
     }
 }
 
+/// A timer wheel with its own entries, and a dictionary of the expected expiries to check it against.
 private struct WheelRun {
     private let memory: UnsafeMutableRawPointer
     private let table: UnsafeMutableRawPointer
@@ -46,7 +47,7 @@ private struct WheelRun {
         self.count = count
         random = SeededRandom(seed: seed)
         now = random.next() as UInt64 % 3 == 0 ? UInt32.max - 5000 : UInt32.random(in: 0...UInt32.max, using: &random)
-        // Never freed: a few kilobytes for each seed.
+        // This memory is never freed, which leaks a few kilobytes per seed.
         memory = .allocate(byteCount: (count + 1) * 48, alignment: 16)
         memory.initializeMemory(as: UInt8.self, repeating: 0, count: (count + 1) * 48)
         table = .allocate(byteCount: TimerWheel.tableBytes, alignment: 16)
@@ -57,7 +58,7 @@ private struct WheelRun {
 
     var wheelCount: Int { wheel.count }
 
-    /// Handles are offsets / 16.
+    /// Returns an entry's handle, which is its offset divided by 16.
     private func handle(_ number: Int) -> UInt32 { UInt32((number + 1) * 3) }
 
     mutating func insert(_ number: Int, after ticks: UInt32) {
@@ -92,17 +93,17 @@ private struct WheelRun {
             let number = Int.random(in: 0..<count, using: &random)
             if expiries.removeValue(forKey: number) != nil { wheel.remove(handle(number), entries) }
         case 60..<90:
-            // Mostly a little later; at times hours, weeks, more than a year.
+            // Usually advance a little, but sometimes by hours, weeks or more than a year.
             let bits = [0, 3, 6, 7, 12, 18, 24, 29].randomElement(using: &random) ?? 0
             now &+= UInt32.random(in: 0...1 << bits, using: &random)
-            // In slices, as the store does, with changes in between.
+            // Collect in slices with changes in between, as the store does.
             for _ in 0..<2 {
                 let (due, isPaused) = collect(looks: Int.random(in: 0..<20, using: &random))
                 if let problem = remove(due) { return problem }
                 if !isPaused { break }
                 if let number = expiries.keys.min() { if let problem = replace(number) { return problem } }
             }
-            for _ in 0..<2 {  // the second: a pass that was paused may have had an earlier target
+            for _ in 0..<2 {  // Collect twice, because a paused pass may have had an earlier target.
                 let (due, _) = collect(looks: .max)
                 if let problem = remove(due) { return problem }
             }

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import Testing
 
+/// Tests `copyInPieces` with lengths around its piece size.
 struct CopyInPiecesTests {
     @Test(arguments: [0, 1, 2047, 2048, 2049, 4096, 10_000])
-    func copiesAllAndNothingElse(byteCount: Int) {
+    func copiesExactlyTheRequestedBytes(byteCount: Int) {
         let source = (0..<byteCount).map { UInt8(truncatingIfNeeded: $0 &* 31) }
         var target = [UInt8](repeating: 0xEE, count: byteCount + 2)
         target.withUnsafeMutableBytes { target in

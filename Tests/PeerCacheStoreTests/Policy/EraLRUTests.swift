@@ -2,9 +2,10 @@ import Testing
 
 @testable import PeerCacheStore
 
+/// Tests the LRU policy, both when every hit moves an entry and when an entry moves only once per era.
 @Suite struct EraLRUTests {
-    /// Feeds one letter after the other to a cache of `capacity`. The log has a capital letter for a hit, a small one for a miss and `-x`
-    /// for an eviction.
+    /// Requests each letter from a cache with room for `capacity` entries. The returned log has an uppercase letter for a hit, a lowercase
+    /// letter for a miss, and `-x` for an eviction.
     private func replay(_ letters: String, capacity: Int, exact: Bool) -> String {
         let cache = TestPolicy(.lru, movesOnEveryHit: exact)
         var held: [Character: UInt32] = [:]
@@ -27,7 +28,7 @@ import Testing
         return log
     }
 
-    @Test func evictsTheLeastRecentlyUsed() {
+    @Test func evictsLeastRecentlyUsedEntry() {
         #expect(replay("abcdefabc", capacity: 3, exact: true) == "abc-ad-be-cf-da-eb-fc")
         #expect(replay("abcadaebf", capacity: 3, exact: true) == "abcA-bdA-ce-db-af")
         #expect(replay("abccbad", capacity: 3, exact: true) == "abcCBA-cd")
@@ -35,21 +36,21 @@ import Testing
         #expect(replay("abab", capacity: 2, exact: true) == "abAB")
     }
 
-    /// With fewer than 32 entries every insert begins an era: a hit after an insert moves, and only hits after hits do not.
-    @Test func isExactAfterEachInsertWhenSmall() {
+    /// With fewer than 32 entries, every insert begins a new era. So the first hit on an entry after an insert always moves it.
+    @Test func smallCacheMovesEntryOnFirstHitAfterInsert() {
         #expect(replay("abcadaebf", capacity: 3, exact: false) == "abcA-bdA-ce-db-af")
     }
 
-    @Test func movesOncePerEra() {
+    @Test func hitMovesEntryOncePerEra() {
         let cache = TestPolicy(.lru)
         let handles = (0..<73).map { cache.insert(key: $0) }
-        // An era is four inserts here. Entries of the running one stay where they are.
+        // An era lasts four inserts here. Hits do not move the entries of the current era.
         let current = handles.filter { cache.entries.era($0) == cache.era }
         #expect(!current.isEmpty && current.count <= 4)
         let order = cache.entries.handles(cache.policy.lru)
         for handle in current { cache.hit(handle) }
         #expect(cache.entries.handles(cache.policy.lru) == order)
-        // An older one comes to the front, once.
+        // An entry from an earlier era moves to the front, but only once.
         cache.hit(handles[0])
         #expect(cache.policy.lru.front == handles[0] && cache.entries.era(handles[0]) == cache.era)
         cache.hit(handles[1])
@@ -57,7 +58,7 @@ import Testing
         #expect(cache.policy.lru.front == handles[1])
     }
 
-    @Test func anEraIsASixteenthOfTheEntries() {
+    @Test func eraLastsASixteenthOfTurnover() {
         let cache = TestPolicy(.lru)
         for number in 0..<1600 { cache.insert(key: number) }
         let start = cache.era
@@ -68,7 +69,7 @@ import Testing
         #expect((15...17).contains(cache.era &- start))
     }
 
-    @Test func sparesWhatItIsTold() {
+    @Test func victimIsNeverTheSparedEntry() {
         let cache = TestPolicy(.lru)
         let (older, newer) = (cache.insert(key: 0), cache.insert(key: 1))
         #expect(cache.victim(sparing: older) == newer)

@@ -4,10 +4,11 @@ import WireSamples
 
 @testable import PeerCacheStore
 
+/// Tests the accuracy, ageing and resizing of the count-min sketch that TinyLFU uses.
 @Suite struct FrequencySketchTests {
     private let sketch = TestSketch()
 
-    @Test func countsExactlyWhenThereIsRoom() {
+    @Test func countsExactlyWithoutCollisions() {
         sketch.resize(entries: 4096)
         for number in 0..<40 { sketch.increment(spread(number), times: number % 16) }
         let wrong = (0..<40).filter { sketch.frequency(spread($0)) != $0 % 16 }
@@ -26,20 +27,20 @@ import WireSamples
         #expect(sketch.frequency(9) == 15)
     }
 
-    @Test func halvesAllAfterTenIncrementsPerWord() {
+    @Test func halvesCountersAfterTenIncrementsPerWord() {
         let words = 2048
         sketch.resize(entries: words)
         sketch.increment(spread(1), times: 12)
         sketch.increment(spread(2), times: 7)
-        // Others until just before the period ends. They may raise the counters of the two but never lower them.
+        // Count other keys until just before the period ends. They may raise the counters of the two keys, but cannot lower them.
         for number in 0..<words * 10 - 20 { sketch.increment(spread(10_000 + number)) }
         let (first, second) = (sketch.frequency(spread(1)), sketch.frequency(spread(2)))
         #expect(first >= 12 && second >= 7)
-        // The last one of the period, and one for each of the four slices; few enough to hit none of the eight counters.
+        // End the period and halve all four slices. These few increments do not touch the eight counters of the two keys.
         for number in 0..<10 { sketch.increment(spread(90_000 + number)) }
         #expect(sketch.frequency(spread(1)) == first / 2)
         #expect(sketch.frequency(spread(2)) == second / 2)
-        // Half of the increments count again: the next halving is five per word away.
+        // The increment count was halved too, so the next halving is only five increments per word away.
         for number in 0..<words * 5 - 20 { sketch.increment(spread(100_000 + number)) }
         let later = sketch.frequency(spread(1))
         #expect(later >= first / 2)
@@ -48,7 +49,7 @@ import WireSamples
     }
 
     @Test(arguments: Seeds.chosen(1...5))
-    func isNeverBelowTheCountAndRarelyAbove(seed: UInt64) {
+    func neverUndercountsAndRarelyOvercounts(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         sketch.resize(entries: 1000)
         var counts: [UInt32: Int] = [:]
@@ -63,7 +64,7 @@ import WireSamples
         #expect(tooHigh.count < counts.count / 10, "replay: PEERCACHE_SEED=\(seed)")
     }
 
-    @Test func growingForgetsNothingAndShrinkingLeavesLittle() {
+    @Test func growingKeepsCountsAndShrinkingFreesMemory() {
         sketch.resize(entries: 8)
         for number in 0..<5 { sketch.increment(spread(number), times: 9) }
         for entries in stride(from: 8, through: 70_000, by: 3000) { sketch.resize(entries: entries) }
@@ -73,7 +74,7 @@ import WireSamples
         #expect(sketch.bytes <= 2 * LineTable.pieceBytes + 512)
     }
 
-    @Test func withoutMemoryItKnowsNothing() {
+    @Test func frequencyIsZeroWithoutMemory() {
         sketch.memory.limit = 0
         sketch.resize(entries: 100)
         sketch.increment(1)

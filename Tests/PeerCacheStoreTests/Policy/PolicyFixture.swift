@@ -1,6 +1,6 @@
 @testable import PeerCacheStore
 
-/// Entries in an array; position 0 is no entry.
+/// Array-backed entries for testing an eviction policy without a store. Handle 0 means no entry.
 final class PolicyTestEntries: PolicyEntries {
     struct Entry {
         var hash: UInt32, cost: Int
@@ -9,13 +9,13 @@ final class PolicyTestEntries: PolicyEntries {
     }
     var all = [Entry(hash: 0, cost: 0)]
 
-    /// - Returns: the handle.
+    /// Adds an entry and returns its handle.
     func add(hash: UInt32, cost: Int = 1) -> UInt32 {
         all.append(Entry(hash: hash, cost: cost))
         return UInt32(all.count - 1)
     }
 
-    /// Copies an entry elsewhere and destroys the old one.
+    /// Relocates an entry, overwrites the old one with garbage, and returns the new handle.
     func move(_ handle: UInt32) -> UInt32 {
         all.append(all[Int(handle)])
         all[Int(handle)] = Entry(hash: 0xDEAD, cost: 0xDEAD, newer: 0xDEAD, older: 0xDEAD, state: 0xFF)
@@ -33,7 +33,7 @@ final class PolicyTestEntries: PolicyEntries {
     func era(_ handle: UInt32) -> UInt8 { all[Int(handle)].era }
     func setEra(_ handle: UInt32, _ era: UInt8) { all[Int(handle)].era = era }
 
-    /// The handles of a list from front to back.
+    /// Returns the handles of a list from front to back.
     func handles(_ list: PolicyList) -> [UInt32] {
         var handles: [UInt32] = []
         var next = list.front
@@ -44,7 +44,7 @@ final class PolicyTestEntries: PolicyEntries {
         return handles
     }
 
-    /// What is wrong with a list, seen from its entries; empty when nothing is.
+    /// Walks a list and returns a description of each inconsistency.
     func faults(_ list: PolicyList) -> [String] {
         let handles = handles(list)
         var faults: [String] = []
@@ -60,7 +60,7 @@ final class PolicyTestEntries: PolicyEntries {
     }
 }
 
-/// Counts what is allocated, and refuses above a limit.
+/// An allocator that tracks the policy's allocations, and refuses those that would exceed a limit.
 final class PolicyTestMemory: PolicyMemory {
     var limit: Int
     private(set) var bytes = 0
@@ -86,7 +86,7 @@ final class PolicyTestMemory: PolicyMemory {
     }
 }
 
-/// A policy with its entries and memory, which it gives back at the end. A class, as `#expect` takes nothing that cannot be copied.
+/// A policy together with its entries and memory. It is a class, because `#expect` does not accept noncopyable values.
 final class TestPolicy {
     let entries = PolicyTestEntries()
     let memory: PolicyTestMemory
@@ -134,7 +134,7 @@ final class TestPolicy {
         policy.victim(incoming: incoming, sparing: spared, era: era, entries)
     }
 
-    /// - Returns: the entry that went.
+    /// Evicts the next victim and returns its handle.
     @discardableResult
     func evict() -> UInt32 {
         let victim = victim()
@@ -146,13 +146,13 @@ final class TestPolicy {
 
     func resizeIfDue() { if policy.isResizeDue { policy.resize(memory) } }
 
-    /// Resizes until nothing is due or memory is refused.
+    /// Resizes the sketch until it has the right size or memory is refused.
     func fit() {
         for _ in 0..<10_000 where policy.isResizeDue { if !policy.resize(memory) { return } }
     }
 }
 
-/// A sketch with its memory; see ``TestPolicy``.
+/// A sketch together with its memory. It is a class for the same reason as ``TestPolicy``.
 final class TestSketch {
     let memory = PolicyTestMemory()
     private var sketch = FrequencySketch()
@@ -171,7 +171,7 @@ final class TestSketch {
     }
 }
 
-/// A well spread hash for a small number.
+/// Returns a well-distributed hash of a small number.
 func spread(_ number: Int) -> UInt32 {
     var mixed = (UInt64(truncatingIfNeeded: number) &+ 1) &* 0x9E37_79B9_7F4A_7C15
     mixed = (mixed ^ mixed >> 30) &* 0xBF58_476D_1CE4_E5B9

@@ -2,7 +2,7 @@ import Testing
 
 @testable import PeerCacheStore
 
-/// The sketch: how large, what is refused.
+/// Tests the size of the frequency sketch, and its behaviour when memory is refused.
 @Suite struct PolicyMemoryTests {
     private func bytes(_ kind: PolicyKind, entries count: Int, expected: Int = 0) -> Int {
         let cache = TestPolicy(kind, entriesExpected: expected)
@@ -19,8 +19,8 @@ import Testing
     }
 
     @Test(arguments: [1, 100, 2047, 2049, 3000, 10_000, 62_500, 100_000])
-    func sizesAreBounded(count: Int) {
-        // A step of 512 bytes below a piece, a quarter of a piece above; and the directory.
+    func sketchSizeIsProportionalToEntryCount(count: Int) {
+        // Allow for the directory and for rounding, which is 512 bytes for small tables and a quarter of a piece for larger ones.
         let slack = max(512, count > 2048 ? LineTable.pieceBytes / 4 : 0) + 64 + count / 500
         let sketch = bytes(.tinyLFU, entries: count)
         #expect(sketch <= 8 * count + slack && sketch >= 4 * count)
@@ -30,7 +30,7 @@ import Testing
     }
 
     @Test(arguments: [0, 64, 600, 5000, 40_000])
-    func refusedGrowthKeepsTheOldSize(limit: Int) {
+    func sketchKeepsItsSizeWhenMemoryIsRefused(limit: Int) {
         let cache = TestPolicy(.tinyLFU, memory: PolicyTestMemory(limit: limit))
         var held = 0
         for number in 0..<20_000 {
@@ -50,7 +50,7 @@ import Testing
         #expect(cache.memory.bytes == 0 && cache.memory.faults.isEmpty)
     }
 
-    @Test func shrinksWithTheEntries() {
+    @Test func sketchShrinksWithEntryCount() {
         let cache = TestPolicy(.tinyLFU)
         for number in 0..<50_000 { cache.insert(key: number) }
         cache.fit()
@@ -60,7 +60,7 @@ import Testing
         #expect(cache.bytes < 80_000)
     }
 
-    @Test func everyLineIsReachedAndKeptApart() {
+    @Test func everyLineOfTableIsReachableAndDistinct() {
         let memory = PolicyTestMemory()
         var table = LineTable()
         for lines in [8, 24, 104, 256, 512, 768, 1280] {

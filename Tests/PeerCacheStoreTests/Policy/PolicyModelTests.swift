@@ -4,8 +4,8 @@ import WireSamples
 
 @testable import PeerCacheStore
 
-/// Random operations on every policy: the lists are walked from scratch after each fiftieth, and exact LRU must choose what an array
-/// without any cleverness chooses.
+/// Runs random operations on every policy, and checks its lists after every 50 operations. Exact LRU must also choose the same victims as a
+/// simple array.
 @Suite struct PolicyModelTests {
     @Test(arguments: PolicyKind.allCases, Seeds.chosen(1...4))
     func listsStayConsistent(kind: PolicyKind, seed: UInt64) {
@@ -18,10 +18,10 @@ import WireSamples
     }
 
     @Test(arguments: Seeds.chosen(1...4))
-    func exactLRUChoosesAsAnArrayDoes(seed: UInt64) {
+    func exactLRUMatchesArrayModel(seed: UInt64) {
         let cache = TestPolicy(.lru, movesOnEveryHit: true)
         var random = SeededRandom(seed: seed)
-        var order: [UInt32] = []  // oldest first
+        var order: [UInt32] = []  // The oldest entry comes first.
         for step in 0..<4000 {
             if order.count > 60 { #expect(cache.evict() == order.removeFirst(), "replay: PEERCACHE_SEED=\(seed)") }
             if order.isEmpty || Int.random(in: 0..<3, using: &random) == 0 {
@@ -36,6 +36,7 @@ import WireSamples
     }
 }
 
+/// Applies random operations to one policy, and tracks which entries it should contain.
 private struct PolicyRun {
     let cache: TestPolicy
     private var random: SeededRandom
@@ -56,7 +57,7 @@ private struct PolicyRun {
         case ..<75: cache.hit(handle)
         case ..<82:
             cache.remove(handle)
-            cache.remove(handle)  // in no list: nothing happens
+            cache.remove(handle)  // The policy must ignore an entry that is no longer in a list.
             cache.hit(handle)
             live.remove(at: pick)
         case ..<90:
@@ -94,7 +95,7 @@ private struct PolicyRun {
         #expect(cache.bytes == cache.memory.bytes, "\(place)")
     }
 
-    /// One by one everything can go.
+    /// Checks that every entry can be evicted, and that no memory is leaked.
     mutating func evictAll() {
         for _ in 0..<live.count {
             let victim = cache.victim(incoming: 0)

@@ -4,8 +4,9 @@ import WireSamples
 
 @testable import PeerCacheStore
 
+/// Tests admission, eviction and window sizing of the W-TinyLFU policy.
 @Suite struct TinyLFUTests {
-    /// A full policy of `count` entries with the keys 0..<`count`, each used `uses` times after its insert.
+    /// Returns a full policy with the keys `0..<count`, each of which was hit `uses` times after its insert.
     private func full(_ count: Int, uses: Int) -> (cache: TestPolicy, handles: [UInt32]) {
         let cache = TestPolicy(.tinyLFU, entriesExpected: count)
         cache.fit()
@@ -14,20 +15,20 @@ import WireSamples
         return (cache, handles)
     }
 
-    /// One goes, then one comes.
+    /// Evicts one entry and inserts a new one.
     private func replace(_ key: Int, explicit: Bool = false, in cache: TestPolicy) -> (handle: UInt32, victim: UInt32) {
         let victim = cache.evict()
         return (cache.insert(key: key, explicit: explicit), victim)
     }
 
-    @Test func theWindowStartsSmallAndTheRestIsMain() {
+    @Test func windowStartsSmall() {
         let (cache, handles) = full(1000, uses: 0)
         #expect((79...81).contains(cache.window.count) && cache.count == 1000)
         #expect(cache.main.back == handles[0] && cache.window.front == handles[999])
     }
 
-    /// All others have gone, and the entry that is being replaced takes more than the share of main.
-    @Test func nothingIsEvictedBesideTheSparedEntry() {
+    /// The only remaining entry is being replaced, and its cost exceeds the main queue's share.
+    @Test func noVictimIfOnlySparedEntryRemains() {
         let (cache, handles) = full(100, uses: 0)
         cache.entries.all[Int(handles[0])].cost = 100
         cache.replaced(handles[0], costBefore: 1, explicit: false)
@@ -36,8 +37,8 @@ import WireSamples
         #expect(cache.main.count == 1 && cache.window.count == 0)
     }
 
-    /// What was read before a scan of nine times the capacity is there afterwards; what is read now and then, after any scan.
-    @Test func aScanPassesThroughTheWindow() {
+    /// Entries that were read survive a scan of nine times the capacity. Entries that are still read occasionally survive any scan.
+    @Test func scanDoesNotFlushMainQueue() {
         let (cache, handles) = full(1000, uses: 2)
         for number in 0..<9000 { _ = replace(1000 + number, in: cache) }
         let kept = handles.filter { cache.isHeld($0) }
@@ -50,17 +51,17 @@ import WireSamples
         #expect(hot.allSatisfy { cache.isHeld($0) })
     }
 
-    @Test func fillsCompeteAndExplicitWritesDoNot() {
+    @Test func explicitWritesBypassAdmissionFilter() {
         let (cache, handles) = full(500, uses: 3)
         for number in 0..<50 { _ = replace(1000 + number, in: cache) }
         #expect(handles.count { cache.isHeld($0) } >= 500 - 40)
-        // Explicit writes of keys that are as new come into main, and lose the flag there.
+        // Explicit writes of equally new keys enter the main queue, where their flag is cleared.
         let writes = (0..<200).map { replace(2000 + $0, explicit: true, in: cache).handle }
         #expect(writes.allSatisfy { cache.isHeld($0) })
         #expect(cache.entries.queue(writes[0]) == 2 && cache.entries.state(writes[0]) & PolicyState.admitted == 0)
     }
 
-    @Test func anExplicitWriteOfAHeldKeyIsAdmittedToo() {
+    @Test func explicitReplacementBypassesAdmissionFilter() {
         let (cache, _) = full(500, uses: 3)
         let filled = replace(1000, in: cache).handle
         cache.replaced(filled, costBefore: 1, explicit: true)
@@ -69,8 +70,8 @@ import WireSamples
         #expect(cache.entries.queue(filled) == 2)
     }
 
-    /// A key that comes back often enough wins over those that were used less, though it was evicted each time.
-    @Test func whatComesBackIsAdmitted() {
+    /// A key that is requested often enough displaces less frequently used keys, even though it was evicted after each earlier request.
+    @Test func repeatedlyRequestedKeyIsAdmitted() {
         let (cache, _) = full(500, uses: 0)
         var popular: UInt32 = 0
         for round in 0..<4 {
@@ -81,7 +82,7 @@ import WireSamples
         #expect(cache.entries.queue(popular) == 2)
     }
 
-    @Test func theSharesFollowWhatIsHeld() {
+    @Test func capacityAndWindowFollowEntryCount() {
         let (cache, _) = full(2000, uses: 0)
         for _ in 0..<1000 { cache.remove(cache.victim(incoming: 0)) }
         #expect(cache.policy.tinyLFU.capacity == 1001 && (75...85).contains(cache.window.count))
@@ -89,15 +90,15 @@ import WireSamples
         #expect(cache.policy.tinyLFU.capacity == 1500 && (115...125).contains(cache.window.count))
     }
 
-    @Test func withoutASketchEverythingIsAdmitted() {
+    @Test func allEntriesAreAdmittedWithoutSketch() {
         let cache = TestPolicy(.tinyLFU)
         for number in 0..<300 { cache.insert(key: number) }
         let fills = (0..<270).map { replace(1000 + $0, in: cache).handle }
         #expect(fills.allSatisfy { cache.isHeld($0) })
     }
 
-    /// A store in which all was used must still give way within a bounded time.
-    @Test func oneIsFoundWhereAllWereUsed() {
+    /// Finding a victim must take bounded time, even if every entry was used recently.
+    @Test func victimSearchIsBoundedWhenAllEntriesWereUsed() {
         let (cache, _) = full(5000, uses: 3)
         #expect(cache.victim() != 0)
         let untouched = cache.entries.handles(cache.main).count { cache.entries.frequency($0) == 3 }
@@ -105,7 +106,7 @@ import WireSamples
     }
 
     @Test(arguments: Seeds.chosen(1...5))
-    func theClimberStaysInBounds(seed: UInt64) {
+    func windowShareStaysWithinBounds(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var climber = WindowClimber()
         var shares: Set<Double> = []
@@ -120,7 +121,7 @@ import WireSamples
         #expect(shares.count > 20)
     }
 
-    @Test func theClimberGoesOnWhileTheRatioRisesAndTurnsWhenItFalls() {
+    @Test func climberContinuesWhileHitRatioRisesAndReversesWhenItFalls() {
         var climber = WindowClimber()
         func share(afterHits hits: Int) -> Double {
             for _ in 0..<hits { climber.hit(entries: 400) }
@@ -131,14 +132,14 @@ import WireSamples
         let grown = share(afterHits: 2000)
         #expect(abs(grown - start - 0.0625) < 1e-9)
         let more = share(afterHits: 2040)
-        #expect(more > grown && more - grown < 0.0625)  // a smaller step
+        #expect(more > grown && more - grown < 0.0625)  // The step size has decayed.
         #expect(share(afterHits: 2000) < more)
         for hits in 2001..<2060 { _ = share(afterHits: hits) }
         #expect(climber.share == 0.01)
     }
 
-    /// What main gives to a larger window is compared before it goes.
-    @Test func aLargerWindowTakesFromMain() {
+    /// Entries that a growing window displaces from the main queue are compared again before they are evicted.
+    @Test func growingWindowTakesEntriesFromMainQueue() {
         let (cache, handles) = full(1000, uses: 0)
         let start = cache.policy.tinyLFU.climber.share
         var key = 10_000

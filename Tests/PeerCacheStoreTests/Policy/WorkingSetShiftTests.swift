@@ -3,9 +3,10 @@
 import PeerCacheTestTools
 import Testing
 
+/// Tests that TinyLFU adapts quickly when the working set changes.
 @Suite struct WorkingSetShiftTests {
-    /// Reads the keys from a store with room for about 1,750 values, and fills each miss.
-    /// - Returns: the misses among `keys`.
+    /// Reads `warmUp` and then `keys` from a store with room for about 1,750 values, storing a value on each miss.
+    /// - Returns: The number of misses among `keys`.
     private func loads(_ policy: PolicyKind, of keys: [Int], after warmUp: [Int]) throws -> Int {
         let store = try ByteStore(limit: 2 << 20, policy: policy, shards: 2), cache = try store.register("items")
         for slot in Slot.all { store.adopt(slot) }
