@@ -1,6 +1,7 @@
 // PeerCacheMembership maintains the member table and detects failed peers. It performs no I/O and reads no clock. `GossipMachine` turns
 // timestamped inputs into effects, and PeerCacheTransport executes them, so tests can run whole clusters deterministically. Other modules
 // read the table through `MembershipView`.
+
 package import PeerCacheCore
 
 /// The state machine that tracks cluster membership, driven by the transport. It implements SWIM (Das, Gupta, Motivala, "SWIM: Scalable

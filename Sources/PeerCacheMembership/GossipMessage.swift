@@ -86,7 +86,8 @@ package struct TableSummary: Hashable, Sendable {
     package var through: PeerID
     /// The entries in strictly ascending ID order. The decoder rejects any other order.
     package var entries: [Entry]
-    /// If `true`, the whole range is listed and the receiver replies with what the sender lacks. If `false`, this is such a reply.
+    /// If `true`, the whole range is listed, and the receiver replies with the entries that the sender lacks. If `false`, this summary is
+    /// such a reply.
     package var isComplete: Bool
     /// Members that departed before this HLC reading are excluded.
     package var cutoff: UInt64

@@ -1,6 +1,7 @@
 // PeerCacheTransport implements the networking between peers on SwiftNIO. `PeerTransport` listens, dials and drives the membership
 // protocol. Each channel performs the handshake, optionally inside TLS, and becomes a `PeerConnection` that carries requests and gossip.
 // Higher layers find connections in the `ConnectionDirectory` and serve requests through a `PeerRequestHandler`.
+
 internal import Logging
 internal import NIOCore
 package import PeerCacheCore
