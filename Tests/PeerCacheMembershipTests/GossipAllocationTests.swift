@@ -2,17 +2,17 @@ import CAllocationCounter
 import PeerCacheMembership
 import Testing
 
-/// The most frequent message allocates nothing.
+/// Checks that a ping without updates, which is the most frequent message, is handled without allocating.
 @Suite struct GossipAllocationTests {
     static let isCounting = peercache_test_allocations() >= 0
-    /// Debug builds put what generic functions work on into memory of its own.
+    /// Debug builds allocate for the values that unspecialized generic functions work on.
     #if DEBUG
     private let allocationsMax: Int64 = 20_000
     #else
     private let allocationsMax: Int64 = 0
     #endif
 
-    @Test(.enabled(if: isCounting, "allocations cannot be counted here")) func aThousandPingsWithoutNewsAllocateNothing() throws {
+    @Test(.enabled(if: isCounting, "allocations cannot be counted here")) func pingsWithoutUpdatesDoNotAllocate() throws {
         let bench = try GossipBench()
         let others: [UInt64] = [3, 7, 8]
         let connections = others.map { bench.accept(GossipBench.record($0)) }
@@ -27,7 +27,7 @@ import Testing
             acks += effects.count
             effects.removeAll(keepingCapacity: true)
         }
-        ping(0)  // makes copies of what the bench's machine shares
+        ping(0)  // Triggers copy-on-write for the storage shared with the bench's machine.
         let before = peercache_test_allocations()
         for sequence in 1...1_000 as ClosedRange<UInt64> { ping(sequence) }
         let counted = peercache_test_allocations() - before

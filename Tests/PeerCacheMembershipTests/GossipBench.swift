@@ -1,7 +1,7 @@
 import PeerCacheCore
 import PeerCacheMembership
 
-/// One machine on a bench: feeds it inputs at a virtual time and returns what it wants done. A class, so that `#expect` can call it.
+/// Drives a single `GossipMachine` in virtual time and returns its effects. It is a class so that `#expect` can call its methods.
 final class GossipBench {
     typealias Effect = GossipMachine.Effect
 
@@ -9,7 +9,7 @@ final class GossipBench {
     var now: Instant
     private var accepted: UInt64 = 0
 
-    /// Ids on the bench: `id(1)` < `id(2)` …, each with its own origin tag.
+    /// Returns a peer ID for tests. The IDs sort by `number`, and each has a distinct origin tag.
     static func id(_ number: UInt64) -> PeerID { PeerID(high: number, low: number) }
 
     static func record(_ number: UInt64, incarnation: UInt32 = 1) -> MemberRecord {
@@ -28,7 +28,7 @@ final class GossipBench {
         if joined { _ = handle(.command(.join)) }
     }
 
-    /// Answers every ping of those peers at once, for so long, and hands out what else was wanted.
+    /// Advances the time while `peers` respond to probes immediately, and returns all effects.
     func advance(by duration: Duration, answering peers: [UInt64]) -> [Effect] {
         var effects: [Effect] = []
         for _ in 0..<Int(duration.nanosecondsSaturating / 10_000_000) {
@@ -37,8 +37,8 @@ final class GossipBench {
         return effects
     }
 
-    /// The peers among `peers` that were asked something answer: their pings, and that they cannot reach whom they should relay to.
-    /// - Returns: the effects and those of the answers.
+    /// Simulates the responses of `peers`, which acknowledge pings and reject relay requests with a nack.
+    /// - Returns: The given effects, followed by the effects of the responses.
     func answer(_ asked: [Effect], of peers: [UInt64]) -> [Effect] {
         var effects = asked, fresh = asked
         for _ in 0..<3 {
@@ -82,7 +82,7 @@ final class GossipBench {
         now = Instant(nanoseconds: now.nanoseconds + passed, hlc: now.hlc + UInt64(passed / 1_000_000) << 16)
     }
 
-    /// A peer dials us and its handshake finishes. Returns the connection.
+    /// Simulates a successful inbound handshake from a peer, and returns the connection.
     func accept(_ record: MemberRecord) -> ConnectionID {
         accepted += 1
         let connection = GossipMachine.inbound(accepted)
@@ -90,7 +90,7 @@ final class GossipBench {
         return connection
     }
 
-    /// Runs timers until the next dial starts, at most 10 s.
+    /// Runs timers until the next dial starts, for at most 10 s.
     func nextDial() -> (id: ConnectionID, address: PeerAddress, expecting: PeerID?)? {
         for _ in 0..<10_000 {
             for effect in advance(by: .milliseconds(1)) {
@@ -111,7 +111,7 @@ extension [GossipMachine.Effect] {
     var dialled: [PeerAddress] { compactMap { if case .dial(_, let address, _, _) = $0 { address } else { nil } } }
     var dialIDs: [ConnectionID] { compactMap { if case .dial(let id, _, _, _) = $0 { id } else { nil } } }
     var resolves: Int { count { $0 == .resolve } }
-    /// Claims by receiver, on whatever message.
+    /// The updates sent to the given peer in any kind of message.
     func claims(_ number: UInt64) -> [MemberClaim] {
         flatMap { effect -> [MemberClaim] in
             guard case .send(let message, GossipBench.id(number), _) = effect else { return [] }

@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheMembership
 import Testing
 
-/// Membership.md, "Crashes". The bench's own id is 5; 7 is the one that breaks.
+/// Tests crash votes (Membership.md, "Crashes"). The machine under test has ID 5, and the connection to member 7 breaks.
 @Suite struct GossipCaseTests {
     private let peer = GossipBench.record(7)
 
@@ -15,7 +15,7 @@ import Testing
         return (bench, connections)
     }
 
-    /// Runs with every dial refused; the other members answer.
+    /// Advances the time while every dial is refused and `others` respond to probes.
     private func refuse(_ bench: GossipBench, answering others: [UInt64], for duration: Duration) -> [GossipMachine.Effect] {
         var effects: [GossipMachine.Effect] = []
         for _ in 0..<Int(duration.nanosecondsSaturating / 10_000_000) {
@@ -26,7 +26,7 @@ import Testing
         return effects
     }
 
-    /// The connection breaks, and whom the observer checks itself with answers.
+    /// Resets the connection to member 7, and lets `others` respond to the pings with which the machine checks its own connectivity.
     private func breakConnection(_ bench: GossipBench, _ connections: [UInt64: ConnectionID], answering others: [UInt64])
         -> [GossipMachine.Effect]
     {
@@ -40,7 +40,7 @@ import Testing
         return bench.handle(.message(message, from: GossipBench.id(from), on: connections[from] ?? 0))
     }
 
-    @Test func twoWatchersThatAreRefusedForHalfASecondProveACrash() throws {
+    @Test func twoWatchersRefusedForHalfASecondConfirmCrash() throws {
         let (bench, connections) = try bench([3, 7, 8])
         let broken = breakConnection(bench, connections, answering: [3, 8])
         #expect(broken.traces == [.caseOpened(peer.id)] && broken.events.isEmpty, "a break is no vote")
@@ -53,22 +53,22 @@ import Testing
         #expect(vote(bench, 3, connections).events == [.dead(peer.id, cause: .crashed)])
     }
 
-    @Test func ofThreeBothOthersMustAgree() throws {
+    @Test func clusterOfThreeNeedsBothVotes() throws {
         let (bench, connections) = try bench([3, 7])
         _ = breakConnection(bench, connections, answering: [3])
         #expect(refuse(bench, answering: [3], for: .milliseconds(900)).events == [.suspected(peer.id)])
         #expect(vote(bench, 3, connections).events == [.dead(peer.id, cause: .crashed)])
     }
 
-    @Test func ofTwoTheOtherDecidesAfterASecond() throws {
+    @Test func clusterOfTwoConfirmsCrashAfterOneSecond() throws {
         let (bench, connections) = try bench([7])
         _ = breakConnection(bench, connections, answering: [])
         #expect(refuse(bench, answering: [], for: .milliseconds(950)).events == [.suspected(peer.id), .isolated])
         #expect(refuse(bench, answering: [], for: .milliseconds(200)).events == [.dead(peer.id, cause: .crashed)])
     }
 
-    /// Whose own path broke hears nobody.
-    @Test func whoHearsNobodyCannotVote() throws {
+    /// A peer that gets no responses from any member may be the one that is partitioned.
+    @Test func isolatedWatcherDoesNotVote() throws {
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [])
         let effects = refuse(bench, answering: [], for: .milliseconds(900))
@@ -76,24 +76,24 @@ import Testing
         #expect(vote(bench, 3, connections).events.isEmpty)
     }
 
-    @Test func anAnswerClosesTheCaseAndIsAnObjection() throws {
+    @Test func responseCancelsCrashVoteAndSendsObjection() throws {
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [3, 8])
         _ = refuse(bench, answering: [3, 8], for: .milliseconds(300))
-        // The kernel may have finished it for a dead process: it is asked on the new connection.
+        // The member may have died after sending its part of the handshake, so it is pinged on the new connection.
         let connected = bench.handle(.connection(GossipMachine.inbound(50), .established(peer)))
         #expect(!connected.traces.contains(.caseClosed(peer.id)) && connected.accusations.isEmpty)
         let answered = bench.answer(connected, of: [7])
         #expect(answered.traces.contains(.caseClosed(peer.id)))
         #expect(answered.accusations.contains(Accusation(.objection, peer.id, incarnation: 1)))
-        // For 30 s there is no case about it.
+        // No new crash vote on the member opens for 30 s.
         #expect(bench.handle(.connection(GossipMachine.inbound(50), .resetByPeer)).traces.isEmpty)
         _ = vote(bench, 3, connections)
         _ = vote(bench, 8, connections)
         #expect(refuse(bench, answering: [3, 8], for: .milliseconds(1_500)).events.isEmpty)
     }
 
-    @Test func anObjectionVoidsTheVotes() throws {
+    @Test func objectionCancelsCrashVote() throws {
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [3, 8])
         _ = refuse(bench, answering: [3, 8], for: .milliseconds(700))
@@ -101,7 +101,7 @@ import Testing
         #expect(vote(bench, 3, connections).events.isEmpty && bench.status(7) == .suspect)
     }
 
-    @Test func aHigherIncarnationVoidsTheCase() throws {
+    @Test func higherIncarnationCancelsCrashVote() throws {
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [3, 8])
         _ = refuse(bench, answering: [3, 8], for: .milliseconds(700))
@@ -111,7 +111,7 @@ import Testing
         #expect(vote(bench, 3, connections).events.isEmpty, "the vote is for incarnation 1")
     }
 
-    @Test func timeoutsAreSilenceAndNoRejection() throws {
+    @Test func dialTimeoutsDoNotCountAsRejections() throws {
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [3, 8])
         var events: [MembershipEvent] = []
@@ -124,7 +124,7 @@ import Testing
         #expect(vote(bench, 3, connections).events.isEmpty)
     }
 
-    @Test func anAccusedPeerThatIsConnectedHereIsAskedAndDefended() throws {
+    @Test func connectedWatcherPingsAccusedMemberAndObjects() throws {
         let (bench, connections) = try bench([3, 7, 8])
         let accused = vote(bench, 3, connections, .accuse)
         let question = try #require(accused.pings(7).first)

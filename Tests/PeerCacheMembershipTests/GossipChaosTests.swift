@@ -1,9 +1,9 @@
 import PeerCacheTestTools
 import Testing
 
-/// Random faults for a minute, then a quiet time in which everybody must come to one view.
+/// Injects random faults for about a minute, and then checks that all peers converge on one view.
 @Suite struct GossipChaosTests {
-    @Test(arguments: (1...12) as ClosedRange<UInt64>) func heals(seed: UInt64) throws {
+    @Test(arguments: (1...12) as ClosedRange<UInt64>) func clusterConvergesAfterRandomFaults(seed: UInt64) throws {
         let addresses = (1...8).map(GossipNetwork.address)
         var random = SeededRandom(seed: seed &* 7919)
         var network = GossipNetwork(seed: seed)

@@ -1,7 +1,7 @@
 import PeerCacheMembership
 import Testing
 
-/// Whole clusters on ``GossipNetwork``. Every failure names the seed that repeats it.
+/// Tests whole clusters on ``GossipNetwork``. Each failure message includes the seed that reproduces it.
 @Suite struct GossipClusterTests {
     static let addresses = (1...40).map(GossipNetwork.address)
 
@@ -14,19 +14,19 @@ import Testing
         return network
     }
 
-    @Test(arguments: [3, 5, 16], [1, 2, 3] as [UInt64]) func joinsAndAgrees(count: Int, seed: UInt64) throws {
+    @Test(arguments: [3, 5, 16], [1, 2, 3] as [UInt64]) func peersJoinAndConverge(count: Int, seed: UInt64) throws {
         let network = try cluster(count, seed: seed)
         #expect(network.agrees, "seed \(seed)")
         for one in 0..<count {
             for other in 0..<one { #expect(network.streamCount(one, other) == 1, "\(one) to \(other), seed \(seed)") }
         }
-        // Joining is quiet: nobody is ever declared dead, nobody had to refute.
+        // No peer is declared dead while the cluster forms.
         for process in network.processes {
             #expect(process.events.allSatisfy { if case .dead = $0 { false } else { $0 != .selfRefuted } }, "seed \(seed)")
         }
     }
 
-    @Test(arguments: [3, 5, 16], [11, 12, 13] as [UInt64]) func everySurvivorNoticesACrashWithinASecond(count: Int, seed: UInt64) throws {
+    @Test(arguments: [3, 5, 16], [11, 12, 13] as [UInt64]) func allSurvivorsDetectCrashWithinOneSecond(count: Int, seed: UInt64) throws {
         var network = try cluster(count, seed: seed)
         network.crash(1)
         let took = network.advance(upTo: .seconds(2)) { $0.agrees }
@@ -34,7 +34,7 @@ import Testing
         for index in network.up { #expect(network.status(of: 1, at: index) == .dead, "seed \(seed)") }
     }
 
-    @Test(arguments: [21, 22, 23] as [UInt64]) func aRestartAtTheSameAddressIsANewMember(seed: UInt64) throws {
+    @Test(arguments: [21, 22, 23] as [UInt64]) func restartAtSameAddressCreatesNewMember(seed: UInt64) throws {
         var network = try cluster(5, seed: seed)
         network.crash(2)
         let successor = try network.start(at: Self.addresses[2], discovery: Self.addresses)
@@ -43,7 +43,7 @@ import Testing
         #expect(network.status(of: 2, at: 0) == .dead && network.status(of: successor, at: 0) == .alive, "seed \(seed)")
     }
 
-    @Test(arguments: [31, 32, 33] as [UInt64]) func halvesHealToOneView(seed: UInt64) throws {
+    @Test(arguments: [31, 32, 33] as [UInt64]) func partitionHealsToOneView(seed: UInt64) throws {
         var network = try cluster(6, seed: seed)
         network.partition([[0, 1, 2], [3, 4, 5]])
         network.advance(by: .seconds(60))
@@ -52,13 +52,13 @@ import Testing
         network.heal()
         let took = network.advance(upTo: .seconds(15)) { $0.agrees }
         #expect(took != nil, "seed \(seed)")
-        // Everybody was declared dead by the other side and knows it.
+        // Every peer was declared dead by the other side, and has refuted it.
         for process in network.processes { #expect(process.events.contains(.selfRefuted), "seed \(seed)") }
         network.advance(by: .seconds(30))
         #expect(network.agrees, "stays healed, seed \(seed)")
     }
 
-    @Test(arguments: [41, 42] as [UInt64]) func aShortCutIsNoVerdict(seed: UInt64) throws {
+    @Test(arguments: [41, 42] as [UInt64]) func shortPartitionCausesNoDeaths(seed: UInt64) throws {
         var network = try cluster(5, seed: seed)
         network.partition([[0, 1], [2, 3, 4]])
         network.advance(by: .seconds(4))
@@ -70,7 +70,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [51, 52] as [UInt64]) func rollingRestart(seed: UInt64) throws {
+    @Test(arguments: [51, 52] as [UInt64]) func rollingRestartCausesNoDeaths(seed: UInt64) throws {
         var network = try cluster(5, seed: seed)
         for old in 0..<5 {
             network.command(.leave, at: old)
@@ -90,7 +90,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [61, 62] as [UInt64]) func staleDiscoveryAtStartMakesNoIsland(seed: UInt64) throws {
+    @Test(arguments: [61, 62] as [UInt64]) func peersConvergeAfterStaleDiscoveryAtStartup(seed: UInt64) throws {
         var network = GossipNetwork(seed: seed)
         let stale = Array(Self.addresses[30..<34])
         network.strangers = [stale[0]]
@@ -106,8 +106,8 @@ import Testing
         #expect(warnings.count == 1, "seed \(seed)")
     }
 
-    /// Two pairs whose seeds name only each other, and one that names both.
-    @Test(arguments: [71, 72] as [UInt64]) func islandsMergeOnContact(seed: UInt64) throws {
+    /// Two pairs of peers discover only each other, until a fifth peer discovers all four.
+    @Test(arguments: [71, 72] as [UInt64]) func separateClustersMergeOnContact(seed: UInt64) throws {
         var network = GossipNetwork(seed: seed)
         for index in 0..<2 { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[0..<2])) }
         for index in 2..<4 { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[2..<4])) }
@@ -118,7 +118,7 @@ import Testing
         #expect(took != nil, "seed \(seed)")
     }
 
-    @Test(arguments: [81, 82] as [UInt64]) func aResetOfALivePeerIsNoVerdict(seed: UInt64) throws {
+    @Test(arguments: [81, 82] as [UInt64]) func connectionResetDoesNotKillLivePeer(seed: UInt64) throws {
         var network = try cluster(5, seed: seed)
         for other in 1..<5 { network.reset(0, other) }
         network.refusing = [Self.addresses[0]]
@@ -132,8 +132,8 @@ import Testing
         for other in 1..<5 { #expect(network.streamCount(0, other) == 1, "seed \(seed)") }
     }
 
-    /// One pair is cut for good: whatever the two think of each other, the others keep both and nobody flaps.
-    @Test(arguments: [91] as [UInt64]) func aBrokenPathBetweenTwoDoesNotFlap(seed: UInt64) throws {
+    /// Two peers cannot reach each other. The third keeps both as members, and their status does not flap.
+    @Test(arguments: [91] as [UInt64]) func brokenLinkBetweenTwoPeersDoesNotFlap(seed: UInt64) throws {
         var network = try cluster(3, seed: seed)
         network.blocked = [[0, 1]]
         network.advance(by: .seconds(120))
@@ -145,7 +145,7 @@ import Testing
         #expect(took != nil, "seed \(seed)")
     }
 
-    @Test func theSameSeedGivesTheSameEffects() throws {
+    @Test func sameSeedProducesSameEffects() throws {
         func run() throws -> [GossipNetwork.Logged] {
             var network = try cluster(5, seed: 7)
             network.crash(0)

@@ -4,11 +4,11 @@ import PeerCacheMembership
 import PeerCacheSimulation
 import Testing
 
-/// One connection per pair, re-dials, and what is bounded. The bench's own id is 5.
+/// Tests duplicate connections, redialling and dial limits. The machine under test has ID 5.
 @Suite struct GossipConnectionTests {
-    private let peer = GossipBench.record(7)  // above 5: we dial at once
+    private let peer = GossipBench.record(7)  // Its ID is above 5, so the machine dials it without delay.
 
-    @Test func aNewcomerIsAnnouncedAndItsTableCompared() throws {
+    @Test func newMemberIsAnnouncedAndSynced() throws {
         let bench = try GossipBench()
         _ = bench.accept(GossipBench.record(3))
         _ = bench.advance(by: .milliseconds(20))
@@ -21,18 +21,18 @@ import Testing
         #expect(bench.machine.connection(to: peer.id) == 2)
     }
 
-    @Test(arguments: [3, 7] as [UInt64]) func ofTwoDialsTheLowerIDsSurvives(other: UInt64) throws {
+    @Test(arguments: [3, 7] as [UInt64]) func connectionDialledByLowerIDSurvives(other: UInt64) throws {
         let bench = try GossipBench()
         let record = GossipBench.record(other)
         let ours = try #require(bench.handle(.discovered([record.address], failed: false)).dialIDs.first)
         let theirs = bench.accept(record)
         let effects = bench.handle(.connection(ours, .established(record)))
-        // Whoever dialled closes: if ours is the one to stay, the other side closes its own.
+        // Only the dialer closes a duplicate. If our connection survives, the other side closes its own.
         #expect(effects.contains(.close(ours, .duplicate)) == (other < 5))
         #expect(!effects.contains(.close(theirs, .duplicate)))
     }
 
-    @Test func aBrokenConnectionIsDialledAgainWithinTwentyMilliseconds() throws {
+    @Test func brokenConnectionIsRedialledWithinTwentyMilliseconds() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         for id in bench.advance(by: .milliseconds(10)).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
@@ -57,9 +57,9 @@ import Testing
         #expect(waits[11] >= .seconds(5) && waits[11] <= .milliseconds(6_251))
     }
 
-    @Test func aFreshConnectionTakesOverFromOneThatDoesNotAnswer() throws {
+    @Test func newConnectionReplacesUnresponsiveOne() throws {
         let bench = try GossipBench()
-        let stuck = bench.accept(GossipBench.record(3))  // dialled by the lower id: would win, if it answered
+        let stuck = bench.accept(GossipBench.record(3))  // The lower ID dialled it, so it would survive if it were responsive.
         let effects = bench.advance(by: .milliseconds(1_400))
         let dial = try #require(effects.dialIDs.last)
         #expect(!effects.pings(3).isEmpty)
@@ -67,7 +67,7 @@ import Testing
         #expect(bench.machine.connection(to: GossipBench.id(3)) == dial)
     }
 
-    @Test func aGoodbyeIsNoBreak() throws {
+    @Test func goodbyeDoesNotOpenCrashVote() throws {
         let bench = try GossipBench()
         let duplicate = bench.accept(peer)
         let before = bench.advance(by: .milliseconds(10)).dialIDs
@@ -79,8 +79,8 @@ import Testing
         #expect(bench.advance(by: .seconds(20)).dialled.isEmpty)
     }
 
-    /// It said so on the connection that this peer closes as superfluous, before it knew; the other one had not been accepted yet.
-    @Test func whoLeavesOnASuperfluousConnectionHasLeft() throws {
+    /// The peer says goodbye on a connection that it does not yet know was closed as a duplicate. It has not accepted the other one yet.
+    @Test func leavingGoodbyeOnClosedDuplicateMarksMemberLeft() throws {
         let bench = try GossipBench()
         let ours = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
         let theirs = bench.accept(GossipBench.record(3))
@@ -90,8 +90,8 @@ import Testing
         #expect(bench.handle(.connection(theirs, .closedByPeer(nil))).events.isEmpty)
     }
 
-    /// The other side may not know yet that this one has closed it as superfluous, and asks there.
-    @Test func whatComesOnASuperfluousConnectionIsAnswered() throws {
+    /// The other side may send a request before it learns that the connection was closed as a duplicate.
+    @Test func requestOnClosedDuplicateIsAnswered() throws {
         let bench = try GossipBench()
         let ours = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
         _ = bench.accept(GossipBench.record(3))
@@ -101,8 +101,8 @@ import Testing
         #expect(bench.handle(.message(.fetch([GossipBench.id(5)]), from: GossipBench.id(4), on: ours)).isEmpty, "somebody else")
     }
 
-    /// The page that it was to bring comes no more: the next difference is asked for at once.
-    @Test func aTableThatAConnectionDidNotBringIsAskedForAnew() throws {
+    /// The batch requested on the closed connection will never arrive, so the next summary triggers a new fetch immediately.
+    @Test func fetchIsRetriedAfterConnectionCloses() throws {
         let bench = try GossipBench()
         let entry = TableSummary.Entry(id: GossipBench.id(9), incarnation: 1, status: .alive)
         func fetches(on connection: ConnectionID) -> Bool {
@@ -116,13 +116,13 @@ import Testing
         #expect(fetches(on: bench.accept(peer)))
     }
 
-    /// It will probably happen again as soon as they are connected.
-    @Test func afterABrokenRuleEachDialWaitsLonger() throws {
+    /// A protocol error is likely to recur as soon as the peers reconnect.
+    @Test func redialDelayDoublesAfterEachProtocolError() throws {
         var configuration = GossipConfiguration()
-        (configuration.period, configuration.freshDialsMax) = (.seconds(60), 0)  // probes dial by themselves
+        (configuration.period, configuration.freshDialsMax) = (.seconds(60), 0)  // Prevents probes from dialling.
         let bench = try GossipBench(configuration: configuration)
         var connection = bench.accept(peer)
-        // The address it advertises is dialled back twice.
+        // The machine dials the advertised address twice to check it.
         for id in 1...2 as ClosedRange<ConnectionID> { _ = bench.handle(.connection(id, .timedOut)) }
         for pause in [1, 2, 4, 8] {
             let before = bench.now
@@ -133,7 +133,7 @@ import Testing
         }
     }
 
-    @Test func aLeavingPeerIsNotAccused() throws {
+    @Test func leavingPeerIsNotAccused() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         let leaving = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .leaving), withRecord: false)
@@ -148,7 +148,7 @@ import Testing
         }
     }
 
-    @Test func whoStoodStillJudgesNobody() throws {
+    @Test func pausedPeerDoesNotSuspectMembers() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         _ = bench.handle(.connection(connection, .timedOut))
@@ -159,8 +159,8 @@ import Testing
         #expect(bench.advance(by: .milliseconds(999)).events.isEmpty)
     }
 
-    /// A machine in the middle of a suspicion, a case, dials and a relay is suspended with its host: it wakes to one turn.
-    @Test(arguments: [Duration.seconds(36_000), .seconds(36_000_000)]) func aLongSuspensionEndsInOneTurn(pause: Duration) throws {
+    /// The host is suspended while a suspicion, a crash vote, dials and a relay are in progress. The machine catches up in one tick.
+    @Test(arguments: [Duration.seconds(36_000), .seconds(36_000_000)]) func oneTickRecoversFromLongHostSuspension(pause: Duration) throws {
         let bench = try GossipBench()
         let others = (10..<40).map { GossipBench.record($0) }
         let connections = others.map { bench.accept($0) }
@@ -194,17 +194,17 @@ import Testing
         let members = (10..<40).map { Member(GossipBench.record($0), status: .alive) }
         _ = bench.handle(.message(.sync(members), from: GossipBench.id(1), on: connection))
         #expect(bench.advance(by: .milliseconds(500)).dialled.count <= 4)
-        // The shell lost the reports: the places come free again.
+        // The transport never reports the results, so the dials expire and new ones can start.
         #expect(bench.advance(by: .seconds(8)).dialled.count >= 4)
     }
 
-    /// Whoever waits for a place but was reached meanwhile leaves it to the next.
-    @Test(arguments: 0..<6) func aPlaceForADialGoesToWhoeverNeedsIt(needy: Int) throws {
+    /// Queued members that have connected in the meantime are skipped.
+    @Test(arguments: 0..<6) func dialQueueSkipsMembersThatHaveConnected(needy: Int) throws {
         var configuration = GossipConfiguration()
         configuration.dialsMax = 4
         let bench = try GossipBench(configuration: configuration)
         let connection = bench.accept(GossipBench.record(1))
-        for id: ConnectionID in 1...2 { _ = bench.handle(.connection(id, .timedOut)) }  // back to the address of 1
+        for id: ConnectionID in 1...2 { _ = bench.handle(.connection(id, .timedOut)) }  // Fails the address checks for member 1.
         let members = (10..<20).map { GossipBench.record($0) }
         let table = GossipMessage.sync(members.map { Member($0, status: .alive) })
         var effects = bench.handle(.message(table, from: GossipBench.id(1), on: connection))
@@ -216,7 +216,7 @@ import Testing
         #expect(freed.dialled == [waiting[needy].address])
     }
 
-    @Test func evidenceOfUnknownConnectionsAndStaleTicksDoNothing() throws {
+    @Test func unknownConnectionsAndStaleTicksAreIgnored() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         for evidence in [GossipMachine.Evidence.refused, .resetByPeer, .closedByPeer(nil), .timedOut, .foreign(.secret)] {
@@ -224,7 +224,7 @@ import Testing
         }
         #expect(bench.handle(.tick).isEmpty && bench.handle(.tick).isEmpty)
         #expect(bench.handle(.connection(connection, .established(peer))).isEmpty)
-        bench.now = .zero  // slightly older, or much
+        bench.now = .zero  // The time may go backwards by any amount.
         #expect(bench.handle(.tick).isEmpty)
     }
 }

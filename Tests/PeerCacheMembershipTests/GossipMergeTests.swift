@@ -4,7 +4,7 @@ import PeerCacheSimulation
 import PeerCacheTestTools
 import Testing
 
-/// What wins, who refutes, what is forgotten, and that no message can do harm. The bench's own id is 5; 3 tells, 7 is told about.
+/// Tests precedence, refutation, purging and invalid messages. The machine under test has ID 5, and member 3 sends it updates about 7.
 @Suite struct GossipMergeTests {
     private let teller = GossipBench.id(3)
 
@@ -20,7 +20,7 @@ import Testing
             since: status.isPresent ? 0 : bench.now.hlc)
     }
 
-    @Test func theDigestComesBackWhenWhoCameAndWentIsForgotten() throws {
+    @Test func purgingDepartedMemberRestoresDigest() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(6))
         let before = bench.machine.snapshot().digest
@@ -34,7 +34,7 @@ import Testing
     }
 
     @Test func precedence() throws {
-        // What is known, what is heard, what holds: (status, incarnation).
+        // Each case lists the status and incarnation of the existing entry, the update, and the expected result.
         let cases: [(MemberStatus, UInt32, MemberStatus, UInt32, MemberStatus, UInt32)] = [
             (.alive, 2, .dead, 2, .dead, 2), (.alive, 2, .dead, 1, .alive, 2), (.alive, 2, .suspect, 2, .suspect, 2),
             (.suspect, 2, .alive, 2, .suspect, 2), (.suspect, 2, .alive, 3, .alive, 3), (.dead, 2, .alive, 2, .dead, 2),
@@ -52,7 +52,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [1, 2, 3, 4] as [UInt64]) func theOrderOfNewsDoesNotMatter(seed: UInt64) throws {
+    @Test(arguments: [1, 2, 3, 4] as [UInt64]) func updateOrderDoesNotMatter(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let statuses: [MemberStatus] = [.alive, .suspect, .leaving, .left, .dead]
         let one = try GossipBench(), other = try GossipBench()
@@ -72,7 +72,7 @@ import Testing
         #expect(views.0.members.map(\.record.id) == views.0.members.map(\.record.id).sorted())
     }
 
-    @Test func theDeadReturnOnlyByTheirOwnIncarnation() throws {
+    @Test func deadMemberReturnsOnlyWithHigherIncarnation() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         #expect(heard(bench, [member(7, 1, .alive, at: bench)], on: connection).events == [.joined(GossipBench.record(7))])
@@ -84,7 +84,7 @@ import Testing
         #expect(bench.machine.snapshot().digest != digest)
     }
 
-    @Test func aVerdictAboutWhoTalksToUsIsChallenged() throws {
+    @Test func deathReportAboutResponsiveMemberIsChallenged() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
         let verdict = member(7, 1, .dead, at: bench)
@@ -94,12 +94,12 @@ import Testing
         #expect(challenge.claims.map(\.status) == [.dead] && challenge.connection == accused)
         #expect(effects.dialled == [GossipNetwork.address(7)], "and over a fresh connection")
         #expect(bench.status(7) == .alive)
-        // It does not answer for 400 ms: the verdict holds.
+        // The member does not respond for 400 ms, so the report is applied.
         #expect(bench.advance(by: .milliseconds(399)).events.isEmpty)
         #expect(bench.advance(by: .milliseconds(2)).events == [.dead(GossipBench.id(7), cause: .crashed)])
     }
 
-    @Test func anAnswerToTheChallengeStopsTheVerdict() throws {
+    @Test func responseToChallengeCancelsDeathReport() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
         let challenge = try #require(heard(bench, [member(7, 1, .dead, at: bench)], on: connection).pings(7).first)
@@ -108,7 +108,7 @@ import Testing
         #expect(bench.advance(by: .milliseconds(900)).events.isEmpty && bench.status(7) == .alive)
     }
 
-    @Test func aVerdictAboutWhoWasSilentHolds() throws {
+    @Test func deathReportAboutUnresponsiveMemberIsApplied() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         _ = bench.accept(GossipBench.record(7))
@@ -116,8 +116,8 @@ import Testing
         #expect(heard(bench, [member(7, 1, .dead, at: bench)], on: connection).events.last == .dead(GossipBench.id(7), cause: .crashed))
     }
 
-    /// Whoever compares digests sends no whole table, however often somebody asks for one.
-    @Test func nobodyAnswersWithItsWholeTable() throws {
+    /// Peers compare digests instead of exchanging whole tables, so a `sync` never triggers a `sync` in reply.
+    @Test func syncIsNotAnsweredWithWholeTable() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let table = GossipMessage.sync([member(7, 1, .alive, at: bench)])
@@ -126,8 +126,8 @@ import Testing
         #expect(bench.status(7) == .alive)
     }
 
-    /// Healing must not kill: a verdict that comes with a table is checked.
-    @Test func aVerdictInATableIsASuspicion() throws {
+    /// A death reported by a full sync is verified first, so that healing a partition does not remove live members.
+    @Test func deathReportInFullSyncBecomesSuspicion() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         _ = heard(bench, [member(7, 1, .alive, at: bench)], on: connection)
@@ -135,8 +135,8 @@ import Testing
         #expect(bench.handle(.message(table, from: teller, on: connection)).events == [.suspected(GossipBench.id(7))])
     }
 
-    /// It has refuted a suspicion since: it gave up its slots all the same, and tells that it knows.
-    @Test func whoHearsLateOfItsOwnDeathRefutesAnew() throws {
+    /// The peer has already refuted a suspicion, but still lost its slots. Another incarnation confirms that it has seen the death report.
+    @Test func lateReportOfOwnDeathIsRefutedAgain() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         #expect(heard(bench, [member(5, 1, .suspect, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 2)
@@ -145,7 +145,7 @@ import Testing
         #expect(heard(bench, [member(5, 1, .dead, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 3)
     }
 
-    @Test func whoHearsOfItsOwnDeathRefutes() throws {
+    @Test func reportOfOwnDeathIsRefuted() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let effects = heard(bench, [member(5, 1, .dead, at: bench)], on: connection)
@@ -159,7 +159,7 @@ import Testing
         #expect(suspected.events.isEmpty && bench.machine.me.incarnation == 3, "a suspect kept its slots")
     }
 
-    @Test func anAccusedAnswersAChallengeWithItsRefutation() throws {
+    @Test func challengeIsAcknowledgedWithRefutation() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let accusation = MemberClaim(member(5, 1, .suspect, at: bench), accuser: 3, withRecord: false)
@@ -169,8 +169,8 @@ import Testing
         #expect(ack.sequence == 9 && ack.claims.first?.id == GossipBench.id(5) && ack.claims.first?.incarnation == 2)
     }
 
-    /// Claims go without the record where the receiver has it; whoever has not asks.
-    @Test func aClaimWithoutAKnownRecordIsAskedFor() throws {
+    /// Updates usually omit the record, so a receiver that lacks it has to fetch it.
+    @Test func updateWithUnknownRecordTriggersFetch() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let claim = MemberClaim(member(7, 1, .alive, at: bench), withRecord: false)
@@ -185,8 +185,8 @@ import Testing
         #expect(bench.handle(.message(answer, from: teller, on: connection)).events == [.refuted(claim.id)])
     }
 
-    /// What others say is no proof: nothing but a warning comes of it.
-    @Test func anIncarnationOrStatusThatNobodyCanTakeBackIsReported() throws {
+    /// Gossip does not prove a duplicate ID, so the result is only a warning.
+    @Test func irrefutableUpdateAboutSelfEmitsDuplicateSuspected() throws {
         for (incarnation, status): (UInt32, MemberStatus) in [(1, .left), (.max, .dead)] {
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
@@ -197,8 +197,8 @@ import Testing
         }
     }
 
-    /// What others say is no proof: the address is dialled, and the id stays.
-    @Test func aRecordOfOursThatWeNeverIssuedIsLookedFor() throws {
+    /// Gossip does not prove a duplicate ID, so the machine keeps its ID and dials the reported address.
+    @Test func unknownRecordWithOwnIDTriggersDial() throws {
         for (incarnation, status): (UInt32, MemberStatus) in [(9, .alive), (9, .dead), (1, .alive)] {
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
@@ -214,7 +214,7 @@ import Testing
         }
     }
 
-    @Test func theRecordOfATwinIsAskedFor() throws {
+    @Test func recordOfSuspectedDuplicateIsFetched() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let claim = MemberClaim(member(5, 9, .alive, at: bench), withRecord: false)
@@ -223,7 +223,7 @@ import Testing
         #expect(effects.sent(to: 3).contains(.fetch([GossipBench.id(5)])) && effects.dialled.isEmpty)
     }
 
-    @Test func aJoinerWhoseOriginTagIsTakenHearsByWhom() throws {
+    @Test func joinerWithTakenOriginTagReceivesHoldersRecord() throws {
         let bench = try GossipBench()
         _ = bench.accept(GossipBench.record(3))
         let joiner = MemberRecord(id: PeerID(high: 77, low: 3), address: GossipNetwork.address(77))
@@ -236,8 +236,8 @@ import Testing
             ])
     }
 
-    /// It looks for who has the tag; of the two the later one draws another id.
-    @Test(arguments: [UInt64(1), 9]) func aTakenOriginTagIsLookedFor(began: UInt64) throws {
+    /// The machine dials the other process with its origin tag. The one that started later must generate a new ID.
+    @Test(arguments: [UInt64(1), 9]) func originTagConflictIsVerifiedByDialling(began: UInt64) throws {
         var me = GossipBench.record(5)
         me.hlc = 5
         let bench = try GossipBench(me: me)
@@ -251,7 +251,7 @@ import Testing
         #expect(met.contains(.close(dial, .protocolError)))
     }
 
-    @Test func messagesOfOthersOrOnClosedConnectionsAreDropped() throws {
+    @Test func misattributedAndOversizedMessagesAreDropped() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let table = GossipMessage.sync([member(7, 1, .alive, at: bench)])
@@ -264,7 +264,7 @@ import Testing
         #expect(heard(bench, news, on: connection).traces == [.messageTooLarge(from: teller, members: 4_097)] && bench.status(7) == nil)
     }
 
-    @Test func theTableIsBounded() throws {
+    @Test func tableSizeIsBounded() throws {
         var configuration = GossipConfiguration()
         configuration.membersMax = 20
         configuration.departedMax = 4
@@ -286,7 +286,7 @@ import Testing
         #expect(effects.traces.count == 12 && effects.traces.first == .tableFull(GossipBench.id(58)))
     }
 
-    @Test(arguments: [MemberStatus.leaving, .dead, .suspect, .left]) func onlyTheSuspectAndTheDeadIsolateUs(status: MemberStatus) throws {
+    @Test(arguments: [MemberStatus.leaving, .dead, .suspect, .left]) func onlySuspectOrDeadCauseIsolation(status: MemberStatus) throws {
         let bench = try GossipBench()
         let others: [UInt64] = [3, 7, 8, 9, 10]
         let connections = others.map { bench.accept(GossipBench.record($0)) }
@@ -303,8 +303,8 @@ import Testing
         #expect(!events.contains(.isolated))
     }
 
-    /// All were killed and started again at their addresses, this peer too. Whoever was there before them is suspect, and nobody is missing.
-    @Test func formerLivesOfThoseWhoAreBackDoNotIsolateUs() throws {
+    /// All peers, including this one, restarted at the same addresses. Their old IDs become suspect, but no peer is actually missing.
+    @Test func oldIDsOfRestartedPeersDoNotCauseIsolation() throws {
         let bench = try GossipBench()
         let connections = [3, 7].map { bench.accept(GossipBench.record($0)) }
         _ = bench.advance(by: .seconds(2), answering: [3, 7])
@@ -319,8 +319,8 @@ import Testing
         #expect(!events.contains(.isolated))
     }
 
-    /// Killed, started again, and then stopped on purpose: that is no cut.
-    @Test func successorsOfTheDeadThatLeaveDoNotIsolateUs() throws {
+    /// Members that are killed, replaced, and then stopped gracefully do not indicate a partition.
+    @Test func replacementsThatLeaveDoNotCauseIsolation() throws {
         let bench = try GossipBench()
         let connections = [3, 7, 8].map { bench.accept(GossipBench.record($0)) }
         _ = bench.advance(by: .seconds(20), answering: [3, 7, 8])
@@ -334,8 +334,8 @@ import Testing
         #expect(!events.contains(.isolated) && events.contains(.leaving(GossipBench.id(10))))
     }
 
-    /// A table full of departed members, and 300 newcomers in one message: the oldest verdicts make room, one each.
-    @Test func newcomersFindRoomInAFullTable() throws {
+    /// One message adds 300 members to a table that is full of departed ones. Each new member displaces the oldest departed member.
+    @Test func newMembersDisplaceOldestDepartedInFullTable() throws {
         var configuration = GossipConfiguration()
         configuration.departedMax = configuration.membersMax
         let bench = try GossipBench(configuration: configuration)
@@ -355,7 +355,7 @@ import Testing
         #expect(members.allSatisfy { $0.status == .alive || kept.contains($0.record.id) }, "the oldest verdicts go")
     }
 
-    @Test func theDepartedAreForgottenAtTheFullHour() throws {
+    @Test func departedMembersArePurgedOnTheHour() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let verdict = member(7, 1, .dead, at: bench)
@@ -367,7 +367,7 @@ import Testing
         let effects = bench.advance(by: .seconds(1))
         #expect(bench.status(7) == nil && effects.contains { if case .event(.placementChanged) = $0 { true } else { false } })
         #expect(heard(bench, [verdict], on: connection).events.isEmpty && bench.status(7) == nil)
-        // A verdict from the future is dated now.
+        // A departure time in the future is clamped to the current time.
         _ = heard(bench, [Member(verdict.record, status: .dead, cause: .silent, since: .max)], on: connection)
         #expect(bench.machine.snapshot().member(GossipBench.id(7))?.since == bench.now.hlc)
     }

@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheTestTools
 
-/// Several machines on a virtual network: streams with latency, resets, refusals, partitions. A pure function of its seed and of the calls.
+/// Runs several `GossipMachine`s on a simulated network with latency, resets, refusals and partitions. It is deterministic for a given seed
+/// and sequence of calls.
 ///
-/// Simplified: no bandwidth, no loss but by a cut; what is sent over a cut stream is lost, and after 5 s both ends time out.
+/// Bandwidth is unlimited, and only a partition loses messages. Both ends of a partitioned stream time out 5 s after the first loss.
 struct GossipNetwork {
     struct Process {
         var machine: GossipMachine
@@ -16,7 +17,7 @@ struct GossipNetwork {
         var tickAt: Instant?
         var events: [MembershipEvent] = []
     }
-    /// A stream; end 0 dialled.
+    /// A connection between two processes. Index 0 is the dialer's end.
     struct Stream {
         var processes: [Int]
         var ids: [ConnectionID]
@@ -45,17 +46,17 @@ struct GossipNetwork {
     private(set) var time: Int64 = 0
     private(set) var processes: [Process] = []
     private var streams: [Stream] = []
-    private var queue: [(time: Int64, sequence: Int, what: Occurrence)] = []  // latest first
+    private var queue: [(time: Int64, sequence: Int, what: Occurrence)] = []  // Sorted with the latest first.
     private var sequence = 0
     private(set) var log: [Logged] = []
     private(set) var messages = 0
-    /// Process indices by side; processes of different sides cannot talk.
+    /// The partition side of each process, by process index. Processes on different sides cannot communicate.
     var sides: [Int: Int] = [:]
-    /// Pairs, lower index first, that cannot talk.
+    /// The pairs of processes that cannot communicate, with the lower index first.
     var blocked: [[Int]] = []
-    /// Addresses that refuse although somebody listens.
+    /// The addresses that refuse connections even though a process is listening.
     var refusing: [PeerAddress] = []
-    /// Addresses at which another cluster answers.
+    /// The addresses at which another cluster responds.
     var strangers: [PeerAddress] = []
     var configuration = GossipConfiguration()
 
@@ -68,7 +69,7 @@ struct GossipNetwork {
 
     // MARK: Running
 
-    /// Starts a process at an address and joins it. Returns its index.
+    /// Starts a process at an address, makes it join, and returns its index.
     @discardableResult mutating func start(at address: PeerAddress, discovery: [PeerAddress]?) throws -> Int {
         let id = PeerID(high: random.next(), low: random.next())
         var record = MemberRecord(id: id, address: address)
@@ -92,7 +93,7 @@ struct GossipNetwork {
         time = end
     }
 
-    /// Runs until the condition holds; the time it took, or nil after `limit`.
+    /// Runs until the condition holds. Returns the elapsed time, or `nil` if `limit` is reached first.
     mutating func advance(upTo limit: Duration, until condition: (GossipNetwork) -> Bool) -> Duration? {
         let start = time
         while !condition(self) {
@@ -104,13 +105,13 @@ struct GossipNetwork {
 
     mutating func setDiscovery(_ answer: [PeerAddress]?, at process: Int) { processes[process].discovery = answer }
 
-    /// kill -9: the kernel resets the streams and its port refuses.
+    /// Simulates `kill -9`, after which the process's streams are reset and its port refuses connections.
     mutating func crash(_ process: Int) {
         processes[process].isUp = false
         for index in streams.indices { if let end = streams[index].processes.firstIndex(of: process) { cut(index, from: end) } }
     }
 
-    /// The streams between two processes break; both live.
+    /// Resets the streams between two processes, which both keep running.
     mutating func reset(_ one: Int, _ other: Int) {
         for index in streams.indices where streams[index].processes.sorted() == [one, other].sorted() {
             cut(index, from: 0)
@@ -125,20 +126,20 @@ struct GossipNetwork {
 
     mutating func heal() { sides = [:] }
 
-    // MARK: What to look at
+    // MARK: Inspection
 
     var up: [Int] { processes.indices.filter { processes[$0].isUp } }
     func view(_ process: Int) -> MembershipView { processes[process].machine.snapshot() }
     func placed(_ process: Int) -> [PeerID] { view(process).placed.map(\.id) }
     func status(of member: Int, at process: Int) -> MemberStatus? { view(process).member(processes[member].id)?.status }
 
-    /// Every process that is up has the same digest and holds exactly the processes that are up for placed.
+    /// Whether all running processes have the same digest, and their placed members are exactly the running processes.
     var agrees: Bool {
         let expected = up.map { processes[$0].id }.sorted()
         return up.allSatisfy { placed($0) == expected && view($0).digest == view(up[0]).digest }
     }
 
-    /// Streams open at both ends between two processes.
+    /// Returns the number of streams between two processes that are open at both ends.
     func streamCount(_ one: Int, _ other: Int) -> Int {
         streams.count { $0.isOpen == [true, true] && $0.processes.sorted() == [one, other].sorted() }
     }
@@ -207,7 +208,7 @@ struct GossipNetwork {
         return nil
     }
 
-    /// In order; lost while the stream is cut.
+    /// Schedules an in-order delivery, or drops it if the stream is partitioned.
     private mutating func send(_ what: Occurrence, over stream: Int, to end: Int) {
         if isCut(streams[stream].processes[0], streams[stream].processes[1]) {
             guard streams[stream].stalledAt == nil else { return }

@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheMembership
 import Testing
 
-/// What a peer does for an observer, and what an observer does. The bench's own id is 5; 3 is a peer, 20 an observer.
+/// Tests both sides of the observer protocol. The machine under test has ID 5, 3 is a member, and 20 is an observer.
 @Suite struct GossipObserverTests {
     private let peer = GossipBench.record(3)
     private let observer = GossipBench.id(20)
@@ -18,7 +18,7 @@ import Testing
         .digest(TableDigest(low: machine.snapshot().digest, high: 0, cutoff: cutoff))
     }
 
-    @Test func aPeerListsItsTableAndRemembersNothing() throws {
+    @Test func memberServesObserverWithoutKeepingState() throws {
         let bench = try GossipBench()
         _ = bench.accept(peer)
         let before = bench.machine.snapshot()
@@ -35,7 +35,7 @@ import Testing
         #expect(!bench.advance(by: .seconds(5), answering: [3]).contains { if case .send(_, observer, _) = $0 { true } else { false } })
     }
 
-    @Test func whatElseAnObserverSaysIsNotHeard() throws {
+    @Test func otherMessagesFromObserverAreIgnored() throws {
         let bench = try GossipBench()
         _ = bench.accept(peer)
         let dead = Member(peer, status: .dead, cause: .crashed, since: bench.now.hlc)
@@ -50,8 +50,8 @@ import Testing
         #expect(bench.status(3) == .alive)
     }
 
-    /// An observer is in no table, its own included; it asks once a second and says nothing else.
-    @Test func anObserverOnlyAsks() throws {
+    /// An observer is not in any member table, including its own. It polls once per second and sends nothing else.
+    @Test func observerSendsOnlyDigestsAndFetches() throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
         let met = bench.handle(.connection(dial, .established(peer)))
@@ -73,7 +73,7 @@ import Testing
         #expect(!effects.events.contains { if case .suspected = $0 { true } else { false } })
     }
 
-    @Test func anObserverKeepsTwoConnectionsAndDialsOnDemand() throws {
+    @Test func observerKeepsTwoConnectionsAndDialsOnDemand() throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
         _ = bench.handle(.connection(dial, .established(peer)))
@@ -85,14 +85,14 @@ import Testing
         #expect(bench.advance(by: .seconds(5)).dialled.isEmpty, "two are enough")
         let wanted = try #require(others.last { $0.record.id != chosen.record.id }).record
         #expect((bench.handle(.command(.connect(to: wanted.id))) + bench.advance(by: .milliseconds(1))).dialled == [wanted.address])
-        // Both die at once: it finds others.
+        // When both connections break at once, the observer dials again.
         _ = bench.handle(.connection(dial, .resetByPeer))
         _ = bench.handle(.connection(second.id, .resetByPeer))
         #expect(bench.advance(by: .seconds(2)).dialled.count >= 2)
     }
 
-    /// A cluster was replaced as a whole while the observer was cut off.
-    @Test func whomNoPeerListsIsGone() throws {
+    /// This happens if the whole cluster was replaced while the observer was disconnected.
+    @Test func observerDropsMembersMissingFromSummaries() throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
         _ = bench.handle(.connection(dial, .established(peer)))
@@ -109,8 +109,8 @@ import Testing
         #expect(bench.status(7) == nil && bench.status(3) == .alive)
     }
 
-    /// The peer has forgotten verdicts that the observer still knows, or knows some that it does not.
-    @Test(arguments: [UInt64(10), 20]) func anObserverTakesOverTheCutoff(cutoff: UInt64) throws {
+    /// The peer's cutoff may be either before or after a death that the observer knows about.
+    @Test(arguments: [UInt64(10), 20]) func observerAdoptsPeersPurgeCutoff(cutoff: UInt64) throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
         _ = bench.handle(.connection(dial, .established(peer)))

@@ -2,11 +2,11 @@ import PeerCacheCore
 import PeerCacheMembership
 import Testing
 
-/// Membership.md, "Silence". The bench's own id is 5.
+/// Tests probes and suspicions (Membership.md, "Silence"). The machine under test has ID 5.
 @Suite struct GossipProbeTests {
     private let peer = GossipBench.record(7)
 
-    /// A bench with connected members, whose dials back and first news are over.
+    /// Returns a bench with connected members, after the address checks and the initial gossip have finished.
     private func bench(_ others: [UInt64], _ configuration: GossipConfiguration = GossipConfiguration()) throws
         -> (GossipBench, [UInt64: ConnectionID])
     {
@@ -18,7 +18,7 @@ import Testing
         return (bench, connections)
     }
 
-    @Test func aProbePingsThreeTimesThenAsksOthersAndDials() throws {
+    @Test func probePingsThreeTimesThenRelaysAndDials() throws {
         let (bench, _) = try bench([3, 7, 8, 9])
         var target: UInt64?, seen: [Duration] = [], relayed: [(Duration, UInt64)] = [], dials: [Duration] = [], start = bench.now
         for _ in 0..<400 where target == nil || bench.now - start < .milliseconds(980) {
@@ -38,13 +38,13 @@ import Testing
         #expect(near(dials, [300, 400, 500, 600, 700, 800, 900]), "\(dials)")
     }
 
-    @Test func whoAnswersIsNotSuspected() throws {
+    @Test func responsiveMemberIsNotSuspected() throws {
         let (bench, _) = try bench([3, 7])
         #expect(bench.advance(by: .seconds(30), answering: [3, 7]).events.isEmpty)
     }
 
-    /// With two others the suspicion starts at its minimum of three periods; then four challenges in 300 ms, and the wait of 400 ms.
-    @Test func theSilentAreSuspectedChallengedAndThenDead() throws {
+    /// With only two other members, the suspicion timeout is the minimum of three periods. The final challenges take another 400 ms.
+    @Test func unresponsiveMemberIsSuspectedChallengedAndDeclaredDead() throws {
         let (bench, _) = try bench([3, 7])
         var suspectedAt: Instant?, deadAt: Instant?, challenges = 0
         for _ in 0..<1_200 where deadAt == nil {
@@ -59,14 +59,14 @@ import Testing
         #expect(challenges == 12, "8 pushes and 4 before the verdict")
     }
 
-    @Test func aSuspectThatAnswersAtTheEndLives() throws {
+    @Test func suspectThatAnswersFinalChallengeSurvives() throws {
         let (bench, connections) = try bench([3, 7])
         var events: [MembershipEvent] = [], answered = 0
         for _ in 0..<1_000 {
             let effects = bench.advance(by: .milliseconds(10), answering: [3])
             events += effects.events
             for id in effects.dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
-            // The ninth challenge is the first before the verdict.
+            // The ninth challenge is the first of the final challenges.
             for challenge in effects.pings(7) where challenge.claims.contains(where: { $0.status == .suspect }) {
                 answered += 1
                 if answered < 9 { continue }
@@ -80,7 +80,7 @@ import Testing
         #expect(events == [.suspected(peer.id), .refuted(peer.id)])
     }
 
-    @Test func confirmationsShortenASuspicion() throws {
+    @Test func confirmationsShortenSuspicion() throws {
         let others: [UInt64] = [3, 7, 8, 9, 10, 11]
         func time(confirmedBy accusers: [UInt32]) throws -> Duration {
             let (bench, connections) = try bench(others)
@@ -100,12 +100,12 @@ import Testing
         let alone = try time(confirmedBy: [8]), twice = try time(confirmedBy: [8, 9]), full = try time(confirmedBy: [8, 9, 10, 11])
         let repeated = try time(confirmedBy: [8, 8, 8])
         #expect(full >= .milliseconds(3_380) && full <= .milliseconds(3_500), "\(full)")
-        // Our own probe confirms it too, sooner or later.
+        // The machine's own probe eventually adds a confirmation too.
         #expect(twice >= full && twice < alone, "\(full) \(twice) \(alone)")
         #expect(repeated == alone, "one accuser confirms nothing")
     }
 
-    @Test func aRelayPassesAnswersOnAndSaysNoInTime() throws {
+    @Test func relayForwardsAckOrSendsNackOnTimeout() throws {
         let (bench, connections) = try bench([3, 7])
         let asker = try #require(connections[3])
         let asked = bench.handle(.message(.relay(sequence: 77, target: peer.id, claims: []), from: GossipBench.id(3), on: asker))
@@ -120,8 +120,8 @@ import Testing
         #expect(refused.sent(to: 3).contains { if case .nack(79, _) = $0 { true } else { false } })
     }
 
-    /// After many restarts most of the table is history; relays are found among those who are there.
-    @Test func relaysAreFoundBesideManyDeparted() throws {
+    /// After many restarts, most table entries are departed members. Relays must still be found among the present ones.
+    @Test func relaysAreFoundAmongManyDepartedMembers() throws {
         let (bench, connections) = try bench([3, 7])
         let dead = (100..<400).map { (number: UInt64) in
             MemberClaim(Member(GossipBench.record(number), status: .dead, cause: .crashed, since: bench.now.hlc), withRecord: true)
@@ -138,8 +138,8 @@ import Testing
         #expect(failed > 0 && relayed >= failed, "\(relayed) of \(failed)")
     }
 
-    /// Others do not even say no: the waits of the next probe are longer, and so are its successors' until somebody answers.
-    @Test func missingNacksAreOurOwnIllness() throws {
+    /// If relays do not even send nacks, the probe period grows until a member responds.
+    @Test func missingNacksDegradeLocalHealth() throws {
         let (bench, _) = try bench([3, 7, 8, 9])
         var starts: [Instant] = [], last: PeerID?
         for _ in 0..<1_500 {
@@ -154,8 +154,8 @@ import Testing
         #expect(starts.count <= 6, "a period of up to eight seconds instead of one: \(starts.count)")
     }
 
-    /// A peer whose frames we refuse loses each connection at once; an unbounded number of turns for it would leave none for others.
-    @Test func whoTimesOutOverAndOverLeavesOthersTheirTurn() throws {
+    /// A peer whose frames are rejected loses each connection immediately. Probing it every time would starve the other members of probes.
+    @Test func repeatedTimeoutsDoNotStarveOtherProbes() throws {
         let (bench, _) = try bench([3, 7, 8])
         var probed: [PeerID: Int] = [:]
         for _ in 0..<600 {
@@ -172,8 +172,8 @@ import Testing
         #expect(others >= 5, "of 60 periods: \(probed)")
     }
 
-    /// log2 in units of 2^-16.
-    @Test func logarithmsAreThoseOfTheRules() {
+    /// The expected logarithms are in units of 2^-16.
+    @Test func integerLogarithmsMatchKnownValues() {
         for (number, expected) in [(0, 0), (1, 0), (2, 65_536), (3, 103_872), (10, 217_705), (1_000, 653_116), (.max, 63 << 16)] {
             #expect(abs(IntegerLogarithm.base2(number) - expected) <= 2, "\(number)")
         }

@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheMembership
 import Testing
 
-/// Discovery, exchange of tables, leaving, address re-use, retries and settings. The bench's own id is 5.
+/// Tests discovery, full syncs, leaving, address reuse, retries and validation. The machine under test has ID 5.
 @Suite struct GossipProtocolTests {
     private let peer = GossipBench.record(7)
 
@@ -21,7 +21,7 @@ import Testing
         #expect(other.handle(.discovered(seeds, failed: false)).dialled != Array(tried.prefix(3)), "another peer, another order")
     }
 
-    @Test func discoveryIsAskedFasterWhileSomethingIsMissing() throws {
+    @Test func discoveryIsPolledFasterWhilePeersAreMissing() throws {
         let bench = try GossipBench(joined: false)
         #expect(bench.handle(.command(.join)).resolves == 1)
         #expect((3...5).contains(bench.advance(by: .seconds(20)).resolves), "alone: every 5 s")
@@ -36,7 +36,7 @@ import Testing
         #expect((3...5).contains(calm), "every 60 s, not \(calm)")
     }
 
-    /// Seconds during which the peer answers, and its pings agree with ours.
+    /// Advances the time while the peer responds to probes, and sends a ping with a matching placement digest every second.
     private func keepAlive(_ bench: GossipBench, _ connection: ConnectionID, of number: UInt64 = 7, seconds: Int) -> [GossipMachine.Effect]
     {
         var effects: [GossipMachine.Effect] = []
@@ -48,7 +48,7 @@ import Testing
         return effects
     }
 
-    @Test func aFailedOrEmptyAnswerKeepsTheLast() throws {
+    @Test func failedOrEmptyDiscoveryKeepsPreviousAddresses() throws {
         let bench = try GossipBench()
         _ = bench.handle(.discovered([peer.address], failed: false))
         _ = bench.handle(.discovered([], failed: false))
@@ -67,8 +67,8 @@ import Testing
         #expect(bench.handle(.discovered(many, failed: false)).traces == [.candidatesDropped(4)])
     }
 
-    /// A proxy may lead elsewhere the next time, and be all that discovery knows.
-    @Test func ourOwnAddressRestsAndIsTriedAgain() throws {
+    /// The address may be a proxy that routes elsewhere next time, and it may be the only address that discovery returns.
+    @Test func ownAddressIsSkippedAndRetriedLater() throws {
         let bench = try GossipBench()
         let proxy = GossipNetwork.address(20)
         _ = bench.handle(.discovered([proxy, GossipNetwork.address(5)], failed: false))
@@ -83,7 +83,7 @@ import Testing
         #expect(bench.handle(.connection(id, .established(peer))).events == [.joined(peer)])
     }
 
-    @Test func aForeignAddressRestsAndWarnsOnce() throws {
+    @Test func foreignAddressIsSkippedAndReportedOnce() throws {
         let bench = try GossipBench()
         let stranger = GossipNetwork.address(20)
         _ = bench.handle(.discovered([stranger], failed: false))
@@ -93,17 +93,17 @@ import Testing
         #expect(bench.handle(.connection(dial.id, .foreign(.cluster))).events.isEmpty)
     }
 
-    /// Discovery names a host, members advertise IP addresses: who answered there is remembered.
-    @Test func aNameThatLeadsToAMemberIsNotDialledAgain() throws {
+    /// Discovery returns a host name while members advertise IP addresses, so the machine must remember which member responded there.
+    @Test func hostNameOfKnownMemberIsNotRedialled() throws {
         let bench = try GossipBench()
         _ = bench.handle(.discovered([PeerAddress(host: "seed", port: 7600)], failed: false))
         _ = bench.handle(.connection(1, .established(peer)))
         #expect(keepAlive(bench, 1, seconds: 30).dialled.isEmpty)
     }
 
-    // MARK: Tables
+    // MARK: Full sync
 
-    @Test func placementsThatDifferForASecondCompareTables() throws {
+    @Test func placementsThatDifferForOneSecondTriggerSync() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         let same = bench.machine.snapshot().digest
@@ -125,8 +125,8 @@ import Testing
         #expect(digests(bench.handle(.command(.sync(with: peer.id)))) == 0, "not twice within 200 ms")
     }
 
-    /// Two machines: whoever compares first, both end with one table.
-    @Test func comparedTablesBecomeEqual() throws {
+    /// A full sync that one of two machines starts leaves both with the same table.
+    @Test func fullSyncMakesTablesEqual() throws {
         let one = try GossipBench(5), other = try GossipBench(7)
         let first = one.accept(peer), second = other.accept(GossipBench.record(5))
         let known = (20..<320).map { (number: UInt64) in
@@ -156,7 +156,7 @@ import Testing
         #expect(one.machine.snapshot().members == other.machine.snapshot().members)
     }
 
-    @Test func aPageHoldsThirtyTwoKibibytes() throws {
+    @Test func fetchResponseIsLimitedToThirtyTwoKibibytes() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         let members = (10..<266).map { (number: UInt64) in
@@ -188,7 +188,7 @@ import Testing
         #expect(bench.handle(.connection(9, .established(peer))) == [.close(9, .leaving)])
     }
 
-    @Test func anUpdateIsANewIncarnation() throws {
+    @Test func recordUpdateRaisesIncarnation() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         _ = bench.advance(by: .milliseconds(20))
@@ -215,7 +215,7 @@ import Testing
         #expect(bench.machine.me.incarnation == 2, "an unchanged address is not announced again")
     }
 
-    @Test func anAddressThatAnswersAsAnotherReplacesTheOldMember() throws {
+    @Test func newPeerAtSameAddressReplacesOldMember() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
         _ = bench.handle(.connection(connection, .resetByPeer))
@@ -227,7 +227,7 @@ import Testing
         #expect(bench.advance(by: .milliseconds(401)).events == [.dead(peer.id, cause: .replaced)])
     }
 
-    @Test func aClaimedAddressOnlyCausesADial() throws {
+    @Test func advertisingAnotherMembersAddressOnlyTriggersDial() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
         for id in bench.advance(by: .milliseconds(10)).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
@@ -235,7 +235,7 @@ import Testing
         claimant.address = peer.address
         let effects = bench.handle(.connection(GossipMachine.inbound(9), .established(claimant)))
         #expect(effects.events == [.joined(claimant)] && effects.dialled.contains(peer.address))
-        // It answers as the claimant, but the old member answers too: both stay.
+        // The claimant responds at the address, but the old member responds too, so both stay.
         let id = try #require(effects.dialIDs.first)
         let challenge = try #require(bench.handle(.connection(id, .established(claimant))).pings(7).first)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, claims: [])
@@ -245,8 +245,8 @@ import Testing
         #expect(bench.status(7) == .alive && bench.status(8) == .alive)
     }
 
-    /// A proxy in front of both, or two processes in one network namespace: neither may hear that it is dead, as it would empty its store.
-    @Test func twoThatLiveAtOneAddressBothStay() throws {
+    /// This happens behind a proxy or in a shared network namespace. Neither member may be declared dead, because it would clear its store.
+    @Test func twoLiveMembersAtOneAddressBothStay() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
         for id in bench.advance(by: .milliseconds(10)).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
@@ -258,7 +258,7 @@ import Testing
         let refuted = MemberClaim(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, claims: [refuted])
         #expect(bench.handle(.message(ack, from: peer.id, on: old)).events == [.addressConflict(peer.id, other.id)])
-        // Whoever dials the address again meets one of them, and knows already.
+        // The conflict is already known, so further dials to the address do not trigger another challenge.
         for _ in 0..<3 {
             _ = bench.advance(by: .seconds(10), answering: [7, 8])
             let effects = bench.handle(.connection(GossipMachine.inbound(9), .timedOut))
@@ -270,8 +270,8 @@ import Testing
         #expect(bench.status(7) == .alive && bench.status(8) == .alive)
     }
 
-    /// It did not answer in time, but it lives: the verdict is not given again and again.
-    @Test func aReplacedMemberThatReturnsIsAConflict() throws {
+    /// The old member is alive but responded too late. It must not be declared dead repeatedly.
+    @Test func returnOfReplacedMemberEmitsAddressConflict() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
         var other = GossipBench.record(8)
@@ -289,7 +289,7 @@ import Testing
         #expect(bench.advance(by: .milliseconds(401)).events.isEmpty)
     }
 
-    @Test func aNewcomerIsDialledBackAndHearsThatItsAddressIsWrong() throws {
+    @Test func newMemberIsDialledBackAndToldIfUnreachable() throws {
         let bench = try GossipBench()
         let connection = GossipMachine.inbound(1)
         var dials = bench.handle(.connection(connection, .established(peer))).dialIDs
@@ -302,11 +302,11 @@ import Testing
         #expect(bench.handle(.message(mine, from: peer.id, on: connection)).events.isEmpty, "one warning per 10 minutes")
     }
 
-    /// Who began later gives the id up; of two that began alike, as copies of one memory do, whoever dialled.
+    /// The process that started later gives up the ID. If both have the same start time, as clones of one snapshot do, the dialer does.
     @Test(arguments: [
         (hlc: UInt64(1), isInbound: true, loses: true), (9, true, false), (5, true, false), (5, false, true), (9, false, false),
     ])
-    func theLaterOfTwoTwinsGivesItsIdUp(hlc: UInt64, isInbound: Bool, loses: Bool) throws {
+    func laterOfTwoDuplicatesGivesUpItsID(hlc: UInt64, isInbound: Bool, loses: Bool) throws {
         var me = GossipBench.record(5)
         me.hlc = 5
         let bench = try GossipBench(me: me)
@@ -324,7 +324,7 @@ import Testing
 
     // MARK: Healing
 
-    @Test func theDeadAreDialledAgainAndAgain() throws {
+    @Test func deadMembersAreRetriedWithIncreasingIntervals() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         let verdict = Member(peer, status: .dead, cause: .silent, since: bench.now.hlc)
@@ -352,7 +352,7 @@ import Testing
         _ = bench.handle(.message(.claims(placement: 0, [claim]), from: GossipBench.id(3), on: connection))
     }
 
-    @Test func aWronglyDeadMemberHearsTheVerdictOnContactAndReturns() throws {
+    @Test func wronglyDeclaredMemberIsNotifiedOnContactAndReturns() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
@@ -365,8 +365,8 @@ import Testing
         #expect(bench.handle(.message(.claims(placement: 0, [news]), from: peer.id, on: dial.id)).events == [.returned(back)])
     }
 
-    /// It was stopped, and goes on with a suspicion in its sockets' buffers: it refutes that, and has not heard of the verdict.
-    @Test func whoeverReturnsWithoutAVerdictIsTold() throws {
+    /// A paused member resumes with a suspicion in its socket buffers. It refutes that without knowing that it was also declared dead.
+    @Test func returningMemberReceivesItsDeathReport() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
@@ -376,7 +376,7 @@ import Testing
         let back = GossipBench.record(7, incarnation: 2)
         let effects = bench.handle(.connection(1 << 62, .established(back)))
         #expect(effects.events == [.returned(back)] && tells(effects))
-        // Until it shows that it knows.
+        // The report is repeated until the member's next incarnation confirms it.
         _ = bench.handle(.connection(1 << 62, .resetByPeer))
         let again = try #require(bench.nextDial()).id
         #expect(tells(bench.handle(.connection(again, .established(back)))))
@@ -387,8 +387,8 @@ import Testing
         #expect(!tells(bench.handle(.connection(last, .established(GossipBench.record(7, incarnation: 3))))))
     }
 
-    /// Others tell of the return before it has come here.
-    @Test func whoReturnsElsewhereIsToldOnWhatIsOpen() throws {
+    /// The member's return is first learned through another peer's gossip.
+    @Test func returnSeenInGossipSendsDeathReportOnOpenConnection() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
@@ -398,7 +398,7 @@ import Testing
         #expect(effects.claims(7).contains { $0.id == peer.id && $0.status == .dead && $0.incarnation == 1 })
     }
 
-    @Test func anImpossibleRecordOfOursThrows() {
+    @Test func invalidOwnRecordThrows() {
         var record = GossipBench.record(1)
         record.weight = 1_001
         let error = #expect(throws: OwnRecordError.self) { try GossipMachine(GossipConfiguration(), me: record, seed: 1) }

@@ -2,11 +2,11 @@ import PeerCacheCore
 import PeerCacheMembership
 import Testing
 
-/// Whether a peer that knows no other is meant to be alone.
+/// Tests when a peer that knows no other members may assume that it is alone.
 @Suite struct GossipSolitudeTests {
     private let seeds = (20..<23).map(GossipNetwork.address)
 
-    @Test func whoHasTriedAllAddressesIsAlone() throws {
+    @Test func peerIsAloneAfterTryingAllAddresses() throws {
         let bench = try GossipBench(joined: false)
         #expect(bench.machine.solitude == nil, "it does not look for anybody yet")
         _ = bench.handle(.command(.join))
@@ -33,7 +33,7 @@ import Testing
         #expect(!bench.machine.isSearching)
     }
 
-    @Test func addressesThatDoNotAnswerMakeNobodyWaitForEver() throws {
+    @Test func searchEndsEvenIfAddressesNeverRespond() throws {
         let slow = try GossipBench()
         _ = slow.handle(.discovered(seeds, failed: false))
         #expect(slow.machine.solitude == .searching)
@@ -41,8 +41,8 @@ import Testing
         #expect(slow.machine.solitude == nil)
     }
 
-    /// Who fails to ask for the others does not know that there are none.
-    @Test(arguments: [true, false]) func whoHasNoAnswerMayNotBeAlone(fails: Bool) throws {
+    /// Without a discovery result, the peer cannot know that there are no others.
+    @Test(arguments: [true, false]) func peerIsUndiscoveredUntilDiscoveryResponds(fails: Bool) throws {
         let bench = try GossipBench()
         if fails { _ = bench.handle(.discovered([], failed: true)) }
         #expect(bench.machine.solitude == .searching)
@@ -54,8 +54,8 @@ import Testing
         #expect(bench.machine.solitude == nil, "what it knew stands")
     }
 
-    /// The first of a cluster is there before its name is. Others may be there as well: names take a while to be known.
-    @Test func whoseNamesAreUnknownIsAloneAfterAWhile() throws {
+    /// The first peer of a cluster starts before its DNS name exists. Other peers may exist too, because new names take time to propagate.
+    @Test func peerIsAloneAfterNamesStayUnknown() throws {
         let bench = try GossipBench()
         _ = bench.handle(.nameUnknown)
         #expect(bench.machine.solitude == .searching)
@@ -63,7 +63,7 @@ import Testing
         #expect(bench.machine.solitude == .unlisted, "CoreDNS remembers for 30 s that a name is unknown")
         _ = bench.advance(by: .seconds(6))
         #expect(bench.machine.solitude == nil)
-        // A name server that fails does not confirm it, and one that begins to answer may not know all yet.
+        // A failing name server confirms nothing, and one that has just recovered may not know all peers yet.
         _ = bench.handle(.discovered([], failed: true))
         #expect(bench.machine.solitude == .undiscovered)
         _ = bench.handle(.nameUnknown)
@@ -74,8 +74,8 @@ import Testing
         #expect(bench.machine.solitude == nil)
     }
 
-    /// DNS that does not have this peer's address may be of before its start, and of that of others.
-    @Test(arguments: [true, false]) func whoIsNotListedYetMayNotBeAlone(isListedLater: Bool) throws {
+    /// A DNS response without this peer's address may predate its start, and so may omit other new peers too.
+    @Test(arguments: [true, false]) func peerWaitsUntilDiscoveryListsIt(isListedLater: Bool) throws {
         var configuration = GossipConfiguration()
         configuration.isListed = true
         let bench = try GossipBench(configuration: configuration)
@@ -88,13 +88,13 @@ import Testing
         } else {
             _ = bench.advance(by: .seconds(38))
             #expect(bench.machine.solitude == .unlisted)
-            _ = bench.advance(by: .seconds(6))  // the machine knows the time of its last tick
+            _ = bench.advance(by: .seconds(6))  // The machine's time advances only on ticks.
         }
         #expect(bench.machine.solitude == nil)
     }
 
-    /// Of some names it is not known whether anybody is there.
-    @Test func anAnswerThatFailedInPartIsNone() throws {
+    /// The names that could not be resolved may belong to other peers.
+    @Test func partlyFailedDiscoveryDoesNotCountAsResponse() throws {
         let bench = try GossipBench()
         let effects = bench.handle(.discovered(seeds, failed: true))
         #expect(effects.contains { if case .dial = $0 { true } else { false } }, "what is known is tried")
@@ -116,7 +116,7 @@ import Testing
     }
 
     @Test(arguments: [ForeignReason.cluster, .secret, .clock, .http, .encryption, .certificate, .version, .settings])
-    func aStrangerAtAnAddressIsAReason(
+    func foreignPeerAtDiscoveredAddressIsReported(
         reason: ForeignReason
     ) throws {
         let bench = try GossipBench()
@@ -130,12 +130,12 @@ import Testing
             return
         }
         #expect(dialled.contains(address))
-        // Somebody of the cluster is found.
+        // Finding a member of the cluster clears the status.
         _ = bench.accept(GossipBench.record(7))
         #expect(bench.machine.solitude == nil)
     }
 
-    @Test func aStrangerThatIsGoneIsNone() throws {
+    @Test func foreignStatusClearsWhenForeignPeerIsGone() throws {
         let bench = try GossipBench()
         _ = bench.handle(.discovered([seeds[0]], failed: false))
         _ = bench.handle(.connection(1, .foreign(.secret)))

@@ -10,13 +10,13 @@ import Testing
         func rise() { value.withLock { $0 += 1 } }
     }
 
-    @Test func everyWaiterSeesTheChangeItWaitsFor() async {
+    @Test func everyWaiterSeesItsConditionBecomeTrue() async {
         let changes = ChangeSignal(), level = Level()
         await withTaskGroup(of: Bool.self) { group in
             for wanted in 1...200 {
                 group.addTask { await changes.wait { level.now >= wanted } }
             }
-            // No pause: some have not begun to wait, some are about to, some are being woken. None may sleep through its value.
+            // Notify without pausing, so that changes race with tasks that are starting to wait or waking up. No wake-up may be lost.
             for _ in 1...200 {
                 level.rise()
                 changes.notify()
@@ -26,14 +26,14 @@ import Testing
         }
     }
 
-    @Test func aWaitEndsAtItsDeadline() async {
+    @Test func waitReturnsFalseAtDeadline() async {
         let changes = ChangeSignal()
         #expect(await changes.wait(until: ClusterClock.monotonicNanoseconds + 1_000_000) { false } == false)
         #expect(await changes.wait(until: 0) { false } == false, "that has passed")
         #expect(await changes.wait(until: 0) { true })
     }
 
-    @Test func aCancelledTaskWaitsNoLonger() async {
+    @Test func waitReturnsFalseWhenCancelled() async {
         let changes = ChangeSignal(), looks = Level()
         let task = Task {
             await changes.wait {

@@ -5,7 +5,7 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// A caller that is cancelled gets its answer at once, whenever that happens, and leaves nothing behind.
+/// Checks that a cancelled call returns immediately and leaves no request in flight, whenever the cancellation happens.
 @Suite(.timeLimit(.minutes(2))) struct CallCancellationTests {
     private let id = PeerID(high: 0xF0, low: 1)
 
@@ -17,7 +17,7 @@ import WireSamples
         }
     }
 
-    /// Runs `body` with a connection to a peer that reads and never answers.
+    /// Runs `body` with a connection to a peer that never responds.
     private func withSilentPeer(_ body: (PeerConnection, RawPeer) async throws -> Void) async throws {
         try await TransportBench.run { bench in
             let introduction = try bench.introduction(of: id), port = bench.port
@@ -31,7 +31,7 @@ import WireSamples
         }
     }
 
-    @Test func whileItWaits() async throws {
+    @Test func cancellingWaitingCallsFailsThem() async throws {
         try await withSilentPeer { connection, _ in
             try await withThrowingTaskGroup(of: Bool.self) { group in
                 for _ in 0..<50 { group.addTask { await call(connection).error == .cancelled } }
@@ -43,8 +43,8 @@ import WireSamples
         }
     }
 
-    /// The cancellation may come before the call is registered, between that and the wait, or after.
-    @Test func aroundTheMomentItBegins() async throws {
+    /// The cancellation can arrive before the call is registered, between registering and suspending, or afterwards.
+    @Test func cancellationRacingWithStartFailsCall() async throws {
         try await withSilentPeer { connection, _ in
             for round in 0..<500 {
                 let task = Task { await call(connection).error }
@@ -56,8 +56,8 @@ import WireSamples
         }
     }
 
-    /// A copy of a write goes out although nobody waits for its answer any more; another call does not.
-    @Test(arguments: [true, false]) func beforeItBegins(mustSend: Bool) async throws {
+    /// A replicated write must be sent even though its caller no longer waits for the response. Other requests are not sent.
+    @Test(arguments: [true, false]) func cancelledTaskSendsOnlyWithMustSend(mustSend: Bool) async throws {
         try await withSilentPeer { connection, peer in
             let task = Task {
                 while !Task.isCancelled { await Task.yield() }
@@ -66,7 +66,7 @@ import WireSamples
             task.cancel()
             #expect(await task.value == .cancelled)
             #expect(connection.requestsInFlight == 0)
-            // A later one that the peer can wait for.
+            // Send a marker, so that the peer knows when to stop reading.
             connection.post { _, frames in frames.append(cancel: 4711) }
             let box = UncheckedBox(peer)
             let requests = try await RawPeer.blocking {

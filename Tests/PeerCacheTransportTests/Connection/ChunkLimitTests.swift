@@ -4,7 +4,7 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// Values in chunks against their bounds, on a real socket.
+/// Tests the limits on chunked values over a real socket.
 @Suite(.timeLimit(.minutes(2))) struct ChunkLimitTests {
     private let me = PeerID(high: 0xF2, low: 1)
 
@@ -18,7 +18,7 @@ import WireSamples
         .chunk(id: id, isResponse: false, bytes: [UInt8](repeating: 1, count: count))
     }
 
-    /// Sends messages, each in a frame of its own, and returns the answers by request: `count` of them, or what had come when the peer closed.
+    /// Sends each message in its own frame. Returns the statuses by request ID after `count` responses, or when the connection closes.
     private func answers(
         _ bench: TransportBench, to messages: [OwnedMessage], count: Int
     ) async throws -> (answers: [UInt64: ResponseStatus], isClosed: Bool) {
@@ -35,7 +35,7 @@ import WireSamples
         }
     }
 
-    @Test func tooManyAtATimeAreRefusedAndTheOthersGoOn() async throws {
+    @Test func excessAssembliesAreRejectedWhileOthersComplete() async throws {
         try await TransportBench.run(limits: { $0.assembliesMax = 3 }) { bench in
             let announced = (1...5).map { announcement($0, bytes: 2) }, chunks = (1...5).map { chunk($0, count: 2) }
             let (answers, isClosed) = try await answers(bench, to: announced + chunks, count: 2)
@@ -45,7 +45,7 @@ import WireSamples
         }
     }
 
-    @Test func tooManyBytesAtATimeAreRefused() async throws {
+    @Test func assembliesBeyondByteLimitsAreRejected() async throws {
         try await TransportBench.run(limits: { ($0.valueBytesMax, $0.assemblyBytesMax) = (1000, 2500) }) { bench in
             let announced = [1001, 1000, 1000, 501, 500, UInt64(WireLimits.valueBytesCeiling)].enumerated().map {
                 announcement(UInt64($0 + 1), bytes: $1)
@@ -57,8 +57,8 @@ import WireSamples
         }
     }
 
-    /// The keys of a `getMany` are no value of the application's.
-    @Test func keysAreNotBoundedAsValues() async throws {
+    /// A `getMany` carries its keys in the value field, but the limit applies only to application values.
+    @Test func valueLimitDoesNotApplyToGetManyKeys() async throws {
         try await TransportBench.run(limits: { $0.valueBytesMax = 1000 }) { bench in
             let requests = [RequestKind.getMany, .set].enumerated().map { index, kind in
                 var request = OwnedRequest(kind: kind)
@@ -71,7 +71,7 @@ import WireSamples
         }
     }
 
-    @Test func theSlowLoseTheirRoom() async throws {
+    @Test func timedOutAssemblyMakesRoomForAnother() async throws {
         try await TransportBench.run(limits: { ($0.assembliesMax, $0.assemblyTimeout) = (1, .milliseconds(1)) }) { bench in
             let introduction = try bench.introduction(of: me), port = bench.port
             let first = SampleFrame.bytes(of: [announcement(1, bytes: 2), chunk(1, count: 1)])
@@ -80,7 +80,7 @@ import WireSamples
                 _ = peer.write(introduction + first)
                 return UncheckedBox(peer)
             }
-            // Refused as long as the first one has the only place.
+            // The second value is rejected until the first assembly times out.
             let second = SampleFrame.bytes(of: [announcement(2, bytes: 2), chunk(2, count: 2)])
             #expect(try await eventually { peer.value.write(second) && bench.handler.requests > 0 })
         }

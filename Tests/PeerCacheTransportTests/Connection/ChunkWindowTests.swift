@@ -7,10 +7,10 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// How far chunks run ahead of who takes them in.
+/// Tests flow control for chunked values.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct ChunkWindowTests {
-    /// The share of the time in which a line is used that needs `each` for a chunk and `delay` there and back, and the window at the end.
-    /// - Parameter tails: each fifth chunk takes no time.
+    /// Simulates a link that takes `each` per chunk and has a round-trip time of `delay`. Returns its utilization and the final window.
+    /// - Parameter tails: Whether every fifth chunk is a short one that takes almost no time.
     private func run(each: Int64, delay: Int64, tails: Bool = false, chunks: Int = 2_000) -> (share: Double, size: Int) {
         var window = ChunkWindow()
         var used: Int64 = 0
@@ -30,29 +30,29 @@ import WireSamples
         return (Double(used) / Double(taken[chunks - 1]), window.size)
     }
 
-    @Test func aShortLineHasNoQueue() {
-        // 10 and 1 Gbit/s without a delay to speak of.
+    @Test func windowStaysSmallOnLowLatencyLink() {
+        // Links of 10 and 1 Gbit/s with negligible latency.
         for each in [200_000, 2_000_000] as [Int64] {
             let (share, size) = run(each: each, delay: 50_000)
             #expect(share > 0.75 && size <= 2)
         }
     }
 
-    @Test func aLongLineIsFilled() {
+    @Test func windowGrowsOnHighLatencyLink() {
         let (near, size) = run(each: 200_000, delay: 1_000_000)
         #expect(near > 0.9 && (5...9).contains(size))
-        // The bound is 24 chunks.
+        // The window is limited to 24 chunks.
         let (far, most) = run(each: 200_000, delay: 50_000_000)
         #expect(far > 0.07 && most == ChunkWindow.sizeMax)
     }
 
-    @Test func shortChunksDoNotNarrowIt() {
+    @Test func shortChunksDoNotShrinkWindow() {
         #expect(run(each: 210_000, delay: 500_000, tails: true).share > 0.8)
         #expect(run(each: 2_000_000, delay: 5_000_000, tails: true).share > 0.8)
     }
 
-    /// Both ends are busy with other things now and then: the line must not rest for that.
-    @Test func delaysLeaveMoreThanOne() {
+    /// Either end can be busy occasionally, which must not leave the link idle.
+    @Test func occasionalDelaysKeepWindowAboveOne() {
         var window = ChunkWindow(), now: Int64 = 0, single = 0
         for index in 0..<2_000 {
             while window.isOpen { window.sent(at: now) }
@@ -63,16 +63,16 @@ import WireSamples
         #expect(single < 10)
     }
 
-    @Test func itDoesNotGrowUnused() {
+    @Test func windowDoesNotGrowWhileUnused() {
         var window = ChunkWindow()
         for second in 1...100 as ClosedRange<Int64> {
             window.sent(at: second * 1_000_000_000)
             window.taken(1, at: second * 1_000_000_000 + 200_000)
         }
-        #expect(window.size == 2)  // with one chunk on its way a window of one is used
+        #expect(window.size == 2)  // A single chunk fills the initial window of one, so it grows once.
     }
 
-    @Test func aLineThatIsSlowMakesProgress() {
+    @Test func acknowledgementResetsWaitingSince() {
         var window = ChunkWindow()
         window.sent(at: 10)
         #expect(window.waitingSince == 10)
@@ -83,8 +83,8 @@ import WireSamples
         #expect(window.waitingSince ?? 5_000 >= 5_000)
     }
 
-    /// The way has become longer: after a while that is the new measure.
-    @Test func theMeasureIsOfLate() {
+    /// When the latency increases, it eventually becomes the new baseline.
+    @Test func baselineAdaptsToHigherLatency() {
         var window = ChunkWindow(), now: Int64 = 0, sizes: [Int] = []
         for (count, time) in [(10, 100_000), (2_000, 1_000_000)] as [(Int, Int64)] {
             for _ in 0..<count {
@@ -97,14 +97,14 @@ import WireSamples
         #expect(sizes[1] > 5)
     }
 
-    @Test func whatIsSaidToHaveBeenTakenOpensItNoFurther() {
+    @Test func invalidAcknowledgementsDoNotGrowWindow() {
         var window = ChunkWindow()
         window.taken(.max, at: 1)
         window.taken(-1, at: 2)
         #expect(window.size == 1)
         window.sent(at: .max)
         #expect(!window.isOpen && window.waitingSince == .max)
-        window.taken(.max, at: .min + 1)  // a clock that went back
+        window.taken(.max, at: .min + 1)  // The clock has gone backwards.
         #expect(window.isOpen)
     }
 
@@ -118,7 +118,7 @@ import WireSamples
         #expect(isSent)
     }
 
-    @Test func aChunkWaitsUntilTheOneBeforeWasTaken() async throws {
+    @Test func nextChunkWaitsForAcknowledgement() async throws {
         try await TransportBench.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let box = UncheckedBox(peer)
@@ -132,7 +132,7 @@ import WireSamples
             @Sendable func isChunk(_ message: OwnedMessage) -> Bool { if case .chunk = message { true } else { false } }
             send(2 * WireLimits.chunkBytes, on: connection)
             #expect(try await read(until: isChunk).count(where: isChunk) == 1)
-            // Small items pass.
+            // Small items are still sent while the window is full.
             connection.post(.ping(sequence: 77, placement: 0, claims: []))
             let between = try await read { if case .gossip(.ping(77, _, _)) = $0 { true } else { false } }
             #expect(!between.isEmpty && !between.contains(where: isChunk))
@@ -142,8 +142,8 @@ import WireSamples
         }
     }
 
-    /// Else all of them are whole at the end only.
-    @Test func valuesGoOneAfterAnother() async throws {
+    /// If the values were interleaved, none of them would be complete until the end.
+    @Test func largeValuesAreSentSequentially() async throws {
         try await TransportBench.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             for _ in 0..<3 { send(2 * WireLimits.chunkBytes, on: connection) }
@@ -153,8 +153,8 @@ import WireSamples
         }
     }
 
-    /// A write does not wait for all that is read.
-    @Test func callsAndAnswersTakeTurns() async throws {
+    /// A write must not wait behind all the responses to reads.
+    @Test func requestAndResponseChunksAlternate() async throws {
         try await TransportBench.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             for id in [1, 2] as [UInt64] {
@@ -168,14 +168,14 @@ import WireSamples
             }
             send(2 * WireLimits.chunkBytes, on: connection)
             let kinds = try await readChunks(8, of: peer) { _, isResponse in isResponse }
-            // The first may leave before the write is there.
+            // The first response chunk may be sent before the request is queued.
             #expect(kinds.prefix(5).count { !$0 } == 2, "\(kinds)")
             peer.closeBothWays()
         }
     }
 
-    /// Nobody waits for it any more: it does not hold up others.
-    @Test func whatIsGivenUpIsNotSent() async throws {
+    /// A value that no caller is waiting for must not delay other values.
+    @Test func timedOutValueIsNotSentFurther() async throws {
         try await TransportBench.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let value = ByteBuffer(repeating: 1, count: 8 * WireLimits.chunkBytes)
@@ -187,14 +187,14 @@ import WireSamples
             }
             #expect(throws: PeerCallError.timedOut) { try answer.get() }
             send(2 * WireLimits.chunkBytes, on: connection)
-            // One chunk had gone before; then comes what was sent after it.
+            // One chunk was sent before the timeout, and the next value follows it directly.
             let isPosted = try await readChunks(3, of: peer) { id, _ in id >> 63 == 1 }
             #expect(isPosted == [false, true, true])
             peer.closeBothWays()
         }
     }
 
-    /// Takes in chunks, one after another, and tells of each what `fact` says.
+    /// Reads and acknowledges `count` chunks, and returns the result of `fact` for each.
     private func readChunks<Fact: Sendable>(
         _ count: Int, of peer: RawPeer, _ fact: @escaping @Sendable (_ id: UInt64, _ isResponse: Bool) -> Fact
     ) async throws -> [Fact] {
@@ -211,7 +211,7 @@ import WireSamples
         }
     }
 
-    @Test func whoTakesNothingIsGivenUp() async throws {
+    @Test func connectionClosesIfChunksAreNotAcknowledged() async throws {
         try await TransportBench.run(limits: { $0.stalledMax = .milliseconds(300) }) { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             send(2 * WireLimits.chunkBytes, on: connection)

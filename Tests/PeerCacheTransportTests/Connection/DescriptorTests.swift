@@ -6,7 +6,7 @@ import PeerCacheCore
 import PeerCacheTransport
 import Testing
 
-/// File descriptors: when none are left, and who else gets them.
+/// Tests running out of file descriptors, and their inheritance by child processes.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct DescriptorTests {
     private func cpuSeconds(of loop: any EventLoop) async throws -> Double {
         try await loop.submit {
@@ -30,10 +30,10 @@ import Testing
         return before
     }
 
-    /// Alone only, by `PEERCACHE_NO_FILES=1 Tests/run --filter acceptingPauses`: now and then Swift's dispatch library looks after its threads, and
-    /// ends a process that cannot open a file for that.
+    /// Run this test alone, with `PEERCACHE_NO_FILES=1 Tests/run --filter acceptingPauses`. Dispatch periodically opens files to monitor
+    /// its threads, and terminates the process if that fails.
     @Test(.enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_NO_FILES"] != nil, "it can end the whole test process"))
-    func acceptingPausesWhenNoneAreLeft() async throws {
+    func acceptingPausesWhenDescriptorsRunOut() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), lines = Recorder<String>()
         let bench = try await TransportBench {
             $0.group = group
@@ -43,7 +43,7 @@ import Testing
         let free = dup(0)
         close(free)
         let before = try setLimit(rlim_t(free + 1))
-        let peer = Result { try RawPeer(port: bench.port) }  // has the last one
+        let peer = Result { try RawPeer(port: bench.port) }  // Uses the last descriptor.
         func warnings() -> [String] { lines.all.filter { $0.contains("no further connection") } }
         let isWarned = try await eventually { !warnings().isEmpty }
         let begin = try await cpuSeconds(of: group.next())
@@ -73,13 +73,13 @@ import Testing
     }
 
     #if os(Linux)
-    /// Otherwise they hold the port after this process has been killed.
+    /// An inherited socket would keep the port open after this process is killed.
     @Test func childProcessesInheritNoSocket() async throws {
         let first = try await TransportBench(PeerID(high: 1, low: 1)), seed = first.address
         let second = try await TransportBench(PeerID(high: 2, low: 2)) { $0.discovery = { [seed] } }
         #expect(try await eventually { first.transport.directory.all().count + second.transport.directory.all().count == 2 })
         let ports = [first.port, second.port].map { ":" + String(Int($0) + 0x10000, radix: 16, uppercase: true).dropFirst() }
-        // To its end: the system gives it out in pieces.
+        // Read to the end, because the kernel returns this file in pieces.
         let table = try #require(FileHandle(forReadingAtPath: "/proc/self/net/tcp")).readDataToEndOfFile()
         let sockets = String(decoding: table, as: UTF8.self).split(separator: "\n").compactMap { line in
             let fields = line.split(separator: " ")

@@ -7,9 +7,9 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// Calls that leave from the calling thread.
+/// Tests requests that are written directly from the calling thread.
 @Suite(.timeLimit(.minutes(2))) struct DirectWriteTests {
-    /// Sends a set of that many bytes and lets the peer answer it, whether it has read it or not.
+    /// Sends a `set` with a value of the given size, and makes the peer respond without reading it.
     private func call(_ connection: PeerConnection, bytes: Int, answeredBy peer: UncheckedBox<RawPeer>, number: UInt8 = 0) async throws {
         let answer = Recorder<PeerConnection.Answer>(), value = [UInt8](repeating: number, count: bytes)
         var sent: UInt64 = 0
@@ -28,8 +28,8 @@ import WireSamples
         #expect(throws: Never.self) { try answer.all.first?.get() }
     }
 
-    /// It does if gossip has left since the last answer came: then the next one shows it.
-    @Test func aLonelyCallDoesNotWaitForTheEventLoop() async throws {
+    /// A call does use the event loop if gossip was sent since the last response, so the test makes several attempts.
+    @Test func singleCallBypassesEventLoop() async throws {
         try await TransportBench.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 1)), box = UncheckedBox(peer)
             var (hasWaited, attempts) = (true, 0)
@@ -43,7 +43,7 @@ import WireSamples
         }
     }
 
-    /// Whether a call arrives only when the event loops go on, of which it keeps all busy for a second at most.
+    /// Blocks all event loops for up to a second, and returns whether a call had to wait for them.
     private static func waits(_ connection: PeerConnection, _ peer: RawPeer) -> Bool {
         let loops = Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
         let areBusy = DispatchSemaphore(value: 0), areFree = DispatchSemaphore(value: 0), haveWaited = DispatchSemaphore(value: 0)
@@ -71,13 +71,13 @@ import WireSamples
         }
         for _ in loops { areFree.signal() }
         for _ in loops { haveWaited.wait() }
-        // No call is left in flight.
+        // Respond, so that no call is left in flight.
         _ = peer.write(SampleFrame.bytes(of: [.response(OwnedResponse(id: sent, status: .ok))]))
         return !hasArrived || hasAnswer.wait(timeout: .now() + 20) == .timedOut || waited.all.contains(true)
     }
 
-    /// The peer answers without reading, until the socket is full in the midst of a call.
-    @Test func whatTheSocketDoesNotTakeFollowsLater() async throws {
+    /// The peer responds without reading, until the socket buffer fills up in the middle of a request.
+    @Test func partialDirectWriteIsCompletedLater() async throws {
         try await TransportBench.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 2), windowBytes: 65_536), box = UncheckedBox(peer)
             let count = 100

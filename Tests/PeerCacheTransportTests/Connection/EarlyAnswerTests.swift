@@ -6,10 +6,10 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// Many requests that come at once.
+/// Tests the responses to many requests that arrive in one read.
 @Suite(.timeLimit(.minutes(2))) struct EarlyAnswerTests {
-    /// The caller has the first answers while the last requests are still being looked at, and all of them in the end.
-    @Test func theFirstAnswersDoNotWaitForTheLastRequest() async throws {
+    /// The caller receives the first responses while the last requests are still being handled, and eventually receives all of them.
+    @Test func firstResponsesAreFlushedBeforeLastRequest() async throws {
         try await TransportBench.run { bench in
             let count: UInt64 = 100, (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 2))
             let hasRead = DispatchSemaphore(value: 0), wasInTime = Lock(false)

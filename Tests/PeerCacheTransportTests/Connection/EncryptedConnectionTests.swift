@@ -8,7 +8,7 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// Encrypted connections on real sockets: Handshake.md, "Frames".
+/// Tests encrypted connections on real sockets (Handshake.md, "Frames").
 @Suite(.timeLimit(.minutes(2))) struct EncryptedConnectionTests {
     private let id = PeerID(high: 0xF4, low: 1)
 
@@ -32,7 +32,7 @@ import WireSamples
         await bench.stop()
     }
 
-    /// A raw peer that has shaken hands; nil: it was refused.
+    /// Returns a raw peer that has completed the handshake, or `nil` if it was rejected.
     private func peer(_ bench: TransportBench, windowBytes: CInt = 0) async throws -> UncheckedBox<
         RawPeer
     >? {
@@ -45,18 +45,18 @@ import WireSamples
 
     private static func contains(_ bytes: [UInt8], _ text: String) -> Bool { Data(bytes).range(of: Data(text.utf8)) != nil }
 
-    // MARK: What can be read on the way
+    // MARK: Confidentiality
 
-    /// All ways in which bytes leave: the hello, calls from their own thread, also when the socket takes them in part, gossip, chunks, the goodbye.
-    /// Each frame must be the next one, or it could not be opened.
-    @Test func nothingThatLeavesCanBeRead() async throws {
+    /// Covers every write path: the hello, complete and partial direct writes, gossip, chunks and the goodbye. The frames must also be
+    /// numbered in order, because otherwise they could not be decrypted.
+    @Test func allOutboundTrafficIsEncrypted() async throws {
         try await run { bench in
             let peer = try #require(try await peer(bench, windowBytes: 65_536)), connection = try await bench.connection(to: id)
             #expect(!connection.isPlain && bench.transport.directory.plainCount == 0)
             let marker = "nobody may read this", calls = 100
             let small = Array(String(repeating: marker, count: 750).utf8), large = Array(String(repeating: marker, count: 40_000).utf8)
             let answered = Lock(0)
-            // Answered unread, so that there are few calls at a time, and the socket fills up in the midst of one.
+            // The peer responds without reading, so few calls are in flight and the socket fills up in the middle of a direct write.
             for _ in 0..<calls {
                 let before = answered.withLock { $0 }
                 var sent: UInt64 = 0
@@ -107,11 +107,11 @@ import WireSamples
         }
     }
 
-    /// Nobody keeps them: they are wiped with the last reference.
-    @Test func theKeysEndWithTheConnection() async throws {
+    /// The keys are wiped when the last reference is released, so nothing may retain them.
+    @Test func keysAreReleasedWhenConnectionCloses() async throws {
         try await run { bench in
             var peer = try await peer(bench)
-            // Assigned later, as Swift 6.2 has no weak constants, and newer versions warn of variables that are none.
+            // Assigned separately, because Swift 6.2 has no `weak let` and later versions warn about a variable that is never mutated.
             weak var sealer: FrameSealer?
             sealer = try await bench.connection(to: id).sealer
             #expect(peer != nil && sealer != nil)
@@ -120,16 +120,16 @@ import WireSamples
         }
     }
 
-    // MARK: Frames that are not as they were sent
+    // MARK: Tampered frames
 
     enum Attack: CaseIterable, Sendable { case changed, lost, repeated, swapped, reflected, plain, empty }
 
-    @Test(arguments: Attack.allCases) func aFrameThatIsNotTheNextOneEndsTheConnection(attack: Attack) async throws {
+    @Test(arguments: Attack.allCases) func tamperedFrameClosesConnection(attack: Attack) async throws {
         try await run { bench in
             let peer = try #require(try await peer(bench)), connection = try await bench.connection(to: id)
             let isCut = try await RawPeer.blocking {
                 let peer = peer.value, request = [OwnedMessage.request(OwnedRequest(kind: .readClock))]
-                // The first frame after the handshake, which is for the other direction.
+                // Record the transport's first frame, so that it can be reflected.
                 while peer.recorded.isEmpty { _ = peer.read() }
                 let first = peer.frame(of: request), second = peer.frame(of: request), third = peer.frame(of: request)
                 let bytes: [UInt8] =

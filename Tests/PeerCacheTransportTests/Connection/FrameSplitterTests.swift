@@ -12,7 +12,7 @@ import WireSamples
         return payloads
     }
 
-    @Test(arguments: Seeds.chosen(1...50)) func cutsDoNotMatter(seed: UInt64) throws {
+    @Test(arguments: Seeds.chosen(1...50)) func framesAreReassembledFromArbitraryReads(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let sent = (0..<20).map { _ in [UInt8](repeating: UInt8(truncatingIfNeeded: random.next()), count: Int(random.next() % 600)) }
         let stream = sent.flatMap { SampleFrame.framed($0) }
@@ -30,21 +30,21 @@ import WireSamples
         #expect(splitter.pendingBytes == 0)
     }
 
-    @Test func theLargestFramePasses() throws {
+    @Test func largestFrameIsAccepted() throws {
         var splitter = FrameSplitter()
         splitter.push(ByteBuffer(bytes: SampleFrame.framed([UInt8](repeating: 1, count: WireLimits.frameBytesMax))))
         let frame = try splitter.next()
         #expect(frame?.readableBytes == WireLimits.frameBytesMax)
     }
 
-    /// Refused by its length alone, before any of its bytes are waited for.
-    @Test(arguments: [UInt32(WireLimits.frameBytesMax) + 1, 1 << 31, .max]) func aLongerFrameIsRefusedAtItsLength(length: UInt32) {
+    /// The frame is rejected by its length alone, without waiting for its payload.
+    @Test(arguments: [UInt32(WireLimits.frameBytesMax) + 1, 1 << 31, .max]) func oversizedFrameIsRejectedByLength(length: UInt32) {
         var splitter = FrameSplitter()
         splitter.push(ByteBuffer(integer: length))
         #expect(throws: WireError.frameTooLong) { _ = try splitter.next() }
     }
 
-    @Test func emptyFramesAreFrames() throws {
+    @Test func emptyFramesAreReturned() throws {
         var splitter = FrameSplitter()
         splitter.push(ByteBuffer(repeating: 0, count: 12))
         let payloads = try payloads(of: &splitter)

@@ -6,12 +6,12 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// How connections end that this side does not want any more.
+/// Tests connections that the transport closes deliberately.
 @Suite(.timeLimit(.minutes(2))) struct GoodbyeTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let malformed = SampleFrame.framed([0xFF, 0xFF, 0xFF])
 
-    @Test func aFrameThatIsRefusedEndsTheConnectionWithAWord() async throws {
+    @Test func malformedFrameClosesConnectionWithGoodbye() async throws {
         try await TransportBench.run { bench in
             let (peer, _) = try await bench.peer(id)
             let box = UncheckedBox(peer)
@@ -25,12 +25,12 @@ import WireSamples
         }
     }
 
-    /// The same would happen again at once.
-    @Test func whoSendsFramesThatAreRefusedIsNotDialledInALoop() async throws {
+    /// Reconnecting immediately would only repeat the error.
+    @Test func peerSendingMalformedFramesIsRedialledWithBackoff() async throws {
         let listener = UncheckedBox(try RawListener()), seed = listener.value.address, id = id
         let bench = try await TransportBench {
             $0.discovery = { [seed] }
-            $0.gossip.freshDialsMax = 0  // probes dial by themselves
+            $0.gossip.freshDialsMax = 0  // Prevents probes from dialling.
         }
         let settings = bench.settings, handshake = try TransportBench.handshake(of: id)
         let accepted = Lock(0)
@@ -43,15 +43,15 @@ import WireSamples
         }
         #expect(try await eventually { bench.transport.counts.framesRefused >= 1 })
         try await Task.sleep(for: .milliseconds(700))
-        // Their pauses come to 15 s.
+        // The delays between five connections add up to 15 s.
         #expect(accepted.withLock { $0 } <= 5)
         listener.value.stop()
         await bench.stop()
         try await serving
     }
 
-    /// Neither its calls nor its descriptor may wait for a peer that takes nothing.
-    @Test(arguments: [Goodbye.replaced, .idle]) func aConnectionThatTakesNothingEndsAllTheSame(goodbye: Goodbye) async throws {
+    /// A peer that does not read must not delay failing the requests or releasing the descriptor.
+    @Test(arguments: [Goodbye.replaced, .idle]) func closeCompletesEvenIfPeerDoesNotRead(goodbye: Goodbye) async throws {
         let limits: (inout ConnectionLimits) -> Void = {
             $0.stalledMax = .seconds(1000)
             $0.goodbyeMax = .milliseconds(200)
@@ -67,7 +67,7 @@ import WireSamples
             #expect(try await eventually { connection.requestsInFlight == 1 })
             connection.close(goodbye)
             #expect(try await eventually { bench.handler.closed == 1 })
-            // Also where it was not closed: the test must end.
+            // Make sure that the test ends even if the connection was not closed.
             peer.closeBothWays()
             #expect(await call.isClosed)
         }

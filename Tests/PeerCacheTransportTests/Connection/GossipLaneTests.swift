@@ -6,8 +6,8 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// What gossip waits for on a connection that is full of values. Counted in bytes that the other side has to read first, which on a link of
-/// known speed is the latency.
+/// Tests how long gossip waits on a connection that is saturated with values. The delay is measured in bytes that the receiver has to read
+/// first, which is proportional to the latency.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct GossipLaneTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let limits: @Sendable (inout ConnectionLimits) -> Void = {
@@ -31,11 +31,11 @@ import WireSamples
         }
     }
 
-    @Test(arguments: [1 << 20, 100_000]) func aPingOvertakesValues(bytes: Int) async throws {
+    @Test(arguments: [1 << 20, 100_000]) func pingOvertakesQueuedValues(bytes: Int) async throws {
         try await TransportBench.run(limits: Self.limits) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             send(64 << 20 / bytes, valuesOf: bytes, on: connection)
-            // Chunks wait for each other, and not for the socket.
+            // Chunks are limited by the window, so only small values fill the socket.
             if bytes <= WireLimits.chunkBytes { #expect(try await eventually { connection.isStalled }) }
             connection.post(.ping(sequence: 77, placement: 0, claims: []))
             let box = UncheckedBox(peer)
@@ -48,11 +48,11 @@ import WireSamples
         }
     }
 
-    /// Large values take no room from what passes between them.
-    @Test func largeValuesLeaveRoomForTheSmall() async throws {
+    /// Large values do not count towards the limit for small items.
+    @Test func smallItemsAreAcceptedWhenLargeBudgetIsFull() async throws {
         try await TransportBench.run(limits: { ($0.largeBytesMax, $0.stalledMax) = (4 << 20, .seconds(1000)) }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
-            // What is over the bound is refused, however much has left already.
+            // Post values until one is rejected, because some data may already have been sent.
             var isFull = false
             for _ in 0..<12 where !isFull {
                 isFull = !connection.post(large: ByteBuffer(repeating: 1, count: 1 << 20)) { id, frames in
@@ -68,8 +68,8 @@ import WireSamples
         }
     }
 
-    /// The newest is what counts, and memory has a bound.
-    @Test func gossipThatCannotBeSentGivesWayToNewer() async throws {
+    /// The gossip queue is bounded, and the newest messages are the most useful.
+    @Test func stalledConnectionDropsOldestGossip() async throws {
         try await TransportBench.run(limits: Self.limits) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             send(640, valuesOf: 100_000, on: connection)
@@ -87,7 +87,7 @@ import WireSamples
                 }
                 return sequences
             }
-            // Gossip of the transport itself may be among what was dropped.
+            // The dropped messages may include the transport's own gossip.
             #expect((1...50).contains(heard.count) && heard == (0..<heard.count).map { UInt64(101 - heard.count + $0) })
             peer.closeBothWays()
         }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import PeerCacheTransport
 
-/// Strangers that connect and then only sit there.
+/// Tests the limits on unauthenticated clients, such as those that connect and then send nothing.
 @Suite(.timeLimit(.minutes(2))) struct HandshakeAdmissionTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF1, low: UInt64(number)) }
 
@@ -27,8 +27,8 @@ import Testing
         return member
     }
 
-    /// Thirty-two from one address may be at it; one more makes the oldest give way, so a member gets in from behind the same address.
-    @Test func theSilentOfOneAddressGiveWay() async throws {
+    /// One address may have 32 pending handshakes. Each further one closes the oldest, so a member at the same address can still connect.
+    @Test func perAddressLimitClosesOldestHandshake() async throws {
         try await TransportBench.run { bench in
             let silent = try await silent(bench, 35)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 3 })
@@ -40,7 +40,7 @@ import Testing
         }
     }
 
-    @Test func whoHasProvedItselfCountsNoMore() async throws {
+    @Test func authenticatedConnectionsDoNotCountAsPending() async throws {
         try await TransportBench.run { bench in
             var members: [UncheckedBox<RawPeer>] = []
             for number in 1...40 { members.append(try await member(bench, id(number))) }
@@ -50,8 +50,7 @@ import Testing
         }
     }
 
-    /// So does whoever has gone.
-    @Test func whoHasGoneCountsNoMore() async throws {
+    @Test func closedConnectionsDoNotCountAsPending() async throws {
         try await TransportBench.run { bench in
             for number in 1...40 {
                 _ = try await silent(bench, 1)
@@ -61,8 +60,8 @@ import Testing
         }
     }
 
-    /// Whoever has seen a hello can send copies of it, each of which costs a key agreement.
-    @Test func nobodyUsesUpTheAgreementsOfOthers() {
+    /// An attacker can replay a captured hello, and each replay costs a key agreement.
+    @Test func oneAddressCannotExhaustKeyAgreements() {
         let admission = HandshakeAdmission(), second: Int64 = 1_000_000_000
         var now = second
         for _ in 0..<50 {
@@ -71,7 +70,7 @@ import Testing
             for member in 0..<10 { #expect(admission.mayAgree(with: "198.51.100.\(member)", nowNanoseconds: now)) }
             now += second / 10
         }
-        // Alone it may have nearly all.
+        // Without contention, one address may use almost the whole budget.
         let alone = HandshakeAdmission()
         let granted = (0..<20).reduce(0) { sum, step in
             sum + (0..<100).count { _ in alone.mayAgree(with: "192.0.2.1", nowNanoseconds: second + Int64(step) * second / 10) }
@@ -79,8 +78,8 @@ import Testing
         #expect(granted >= 400)
     }
 
-    #if os(Linux)  // elsewhere loopback has one address
-    @Test func theSilentOfAllAddressesGiveWay() async throws {
+    #if os(Linux)  // Other systems have only one loopback address.
+    @Test func globalLimitClosesOldestHandshake() async throws {
         try await TransportBench.run { bench in
             let silent = try await silent(bench, 8, from: 2...10)
             #expect(try await eventually { bench.transport.counts.handshakesRefused == 8 })

@@ -6,13 +6,13 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// Peers that pass the handshake and then break the rules, against a transport on a real socket.
+/// Tests a transport on a real socket against peers that pass the handshake and then violate the protocol.
 @Suite(.timeLimit(.minutes(2))) struct HostilePeerTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF0, low: UInt64(number)) }
 
-    /// The answer cannot be sent any more while what came before the reset is still read: such a connection must not stay behind as
-    /// established.
-    @Test func aResetDuringTheHandshakeLeavesNothing() async throws {
+    /// Writing the handshake answer fails while the data sent before the reset is still being read. Such a connection must not remain
+    /// registered as established.
+    @Test func resetDuringHandshakeLeavesNoConnection() async throws {
         try await TransportBench.run { bench in
             let introductions = try (1...300).map { try bench.introduction(of: id($0)) }, port = bench.port
             try await RawPeer.blocking {
@@ -22,7 +22,7 @@ import WireSamples
                     peer.closeByReset()
                 }
             }
-            // A last one that stays shows that all before it have been looked at.
+            // Once this last connection is established, all earlier ones have been processed.
             let introduction = try bench.introduction(of: id(999))
             let peer = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)
@@ -35,8 +35,8 @@ import WireSamples
         }
     }
 
-    /// Nothing that follows a goodbye is wanted, so nothing of it may be kept.
-    @Test(arguments: [Goodbye.idle, .replaced, .leaving, .protocolError]) func aGoodbyeEndsTheConnection(goodbye: Goodbye) async throws {
+    /// Data that follows a goodbye is ignored, so it must not be buffered.
+    @Test(arguments: [Goodbye.idle, .replaced, .leaving, .protocolError]) func goodbyeClosesConnection(goodbye: Goodbye) async throws {
         try await TransportBench.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let isCut = try await RawPeer.blocking {
@@ -50,8 +50,9 @@ import WireSamples
         }
     }
 
-    /// Many callers may ask for values at once. What does not fit is refused, what has been done is confirmed, and the connection stays.
-    @Test func moreValuesThanFitAreRefused() async throws {
+    /// When many callers request values at once, those that do not fit get `overloaded`. Responses without a value are still sent, and the
+    /// connection stays open.
+    @Test func responsesBeyondQueueLimitBecomeOverloaded() async throws {
         try await TransportBench.run(limits: { $0.outboundBytesMax = 100_000 }) { bench in
             let (peer, _) = try await bench.peer(id(1)), box = UncheckedBox(peer), value = [UInt8](repeating: 3, count: 10_000)
             bench.handler.onRequest.withLock { handler in
@@ -85,8 +86,8 @@ import WireSamples
         }
     }
 
-    /// Announced values of answers to nobody must not take the room of a real one.
-    @Test func chunkedAnswersToNobodyTakeNoRoom() async throws {
+    /// Unsolicited chunked responses must not use up the memory that a real response needs.
+    @Test func unsolicitedChunkedResponsesReserveNoMemory() async throws {
         try await TransportBench.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let value = [UInt8](repeating: 3, count: 1000)
@@ -121,8 +122,8 @@ import WireSamples
         }
     }
 
-    /// Its calls would fail at once: it must not be the one that calls go to, while it still waits for answers.
-    @Test func aConnectionThatSaidGoodbyeAsADuplicateTakesNoCalls() async throws {
+    /// New calls on a draining connection would fail immediately, so the directory must stop returning it.
+    @Test func drainingDuplicateConnectionGetsNoNewCalls() async throws {
         try await TransportBench.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let peer = try await RawPeer.blocking {
@@ -146,8 +147,8 @@ import WireSamples
         }
     }
 
-    /// The machine takes longer for a message than the connection for its bytes: what it cannot take in time is dropped, not queued.
-    @Test func gossipThatComesTooFastIsDropped() async throws {
+    /// Gossip can arrive faster than the machine handles it. The excess is dropped instead of being queued without limit.
+    @Test func gossipFloodIsDropped() async throws {
         try await TransportBench.run { bench in
             let introduction = try bench.introduction(of: id(1)), port = bench.port
             let members = (1...2000).map { number in
@@ -165,7 +166,7 @@ import WireSamples
             let connection = try await bench.connection(to: id(1))
             let isWritten = try await RawPeer.blocking { (1...5).allSatisfy { _ in peer.value.write(flood) } }
             #expect(isWritten)
-            // Nothing waits for ever, and the connection lives.
+            // The queue drains, and the connection still works.
             let ping = GossipMessage.ping(sequence: 1, placement: 1, claims: [])
             _ = peer.value.write(SampleFrame.bytes(of: [.gossip(ping), .request(OwnedRequest(kind: .readClock))]))
             #expect(try await eventually { bench.handler.requests == 1 && connection.gossipQueued == 0 })
@@ -178,7 +179,7 @@ extension Result<PeerResponse, PeerCallError> {
     var isClosed: Bool { if case .failure(.closed) = self { true } else { false } }
 }
 
-/// For a value that one task at a time uses.
+/// Passes a non-`Sendable` value between tasks. This is safe only if one task at a time uses the value.
 struct UncheckedBox<Value>: @unchecked Sendable {
     let value: Value
     init(_ value: Value) { self.value = value }

@@ -4,7 +4,7 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 
-/// Whoever has a large value to send waits until there is room, and not longer than it wants to.
+/// Checks that senders of large values wait for memory, and stop waiting when they are cancelled or time out.
 @Suite(.timeLimit(.minutes(2))) struct LargeRoomTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let megabyte = 1 << 20
@@ -23,7 +23,7 @@ import Testing
         return nil
     }
 
-    /// Runs `body` with a connection whose peer reads nothing, when two values of a megabyte have taken all the room.
+    /// Runs `body` with a connection whose peer does not read, after two 1 MiB values have used up the budget for large values.
     private func withFullConnection(_ body: @escaping @Sendable (PeerConnection, UncheckedBox<RawPeer>) async throws -> Void) async throws {
         try await TransportBench.run(limits: { ($0.largeBytesMax, $0.stalledMax) = (2 << 20, .seconds(1000)) }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
@@ -38,7 +38,7 @@ import Testing
         }
     }
 
-    @Test func aCallEndsWhenItIsCancelledOrLate() async throws {
+    @Test func queuedCallFailsOnCancellationOrDeadline() async throws {
         try await withFullConnection { connection, _ in
             let cancelled = Task { await call(connection) }
             #expect(await call(connection, within: .milliseconds(300)) == .overloaded)
@@ -48,8 +48,9 @@ import Testing
         }
     }
 
-    /// As copies of strict writes to a voter that takes nothing: the writes are over, and each copy would be kept until its deadline.
-    @Test func copiesThatAreLeftAreBounded() async throws {
+    /// This models strict writes to a voter that does not read. The writes have completed, and without a limit each value would stay queued
+    /// until its deadline.
+    @Test func abandonedLargeValuesAreBounded() async throws {
         try await withFullConnection { connection, _ in
             let left = Recorder<Bool>(), over = Recorder<PeerCallError?>()
             let waiting = Task { await call(connection) { false } }
@@ -69,7 +70,7 @@ import Testing
         }
     }
 
-    @Test func callsThatWaitEndWithTheConnection() async throws {
+    @Test func queuedCallsFailWhenConnectionCloses() async throws {
         try await withFullConnection { connection, peer in
             async let waiting = call(connection)
             #expect(await call(connection, within: .milliseconds(200)) == .overloaded)
@@ -78,7 +79,7 @@ import Testing
         }
     }
 
-    @Test func answersGoOneAfterAnother() async throws {
+    @Test func largeResponsesAreAdmittedInOrder() async throws {
         try await TransportBench.run(limits: { $0.largeBytesMax = 2 << 20 }) { bench in
             let (peer, connection) = try await bench.peer(id)
             let begun = Recorder<UInt64>()
@@ -86,7 +87,7 @@ import Testing
                 connection.whenRoom(for: Self.megabyte, answering: id, isKept: false) { begun.append(id) }
             }
             #expect(begun.all == [1, 2])
-            // The peer gives up the third; what it asks after that shows that this has been read.
+            // The peer cancels the third request. Once its next request has been handled, so has the cancellation.
             var frames = OutboundFrames()
             frames.append(cancel: 3)
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))

@@ -36,7 +36,7 @@ import WireSamples
         #expect(nothing.readableBytes == 0)
     }
 
-    @Test(arguments: Seeds.chosen(1...20)) func framesSplitAtTheirTarget(seed: UInt64) throws {
+    @Test(arguments: Seeds.chosen(1...20)) func framesAreSplitAtTargetSize(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         var frames = OutboundFrames()
         for round in 0..<3 {
@@ -53,7 +53,7 @@ import WireSamples
         }
     }
 
-    @Test func anItemAboveTheTargetHasAFrameOfItsOwn() throws {
+    @Test func itemAboveTargetSizeGetsItsOwnFrame() throws {
         var frames = OutboundFrames()
         frames.append(cancel: 1)
         let chunk = [UInt8](repeating: 5, count: WireLimits.chunkBytes)
@@ -65,8 +65,8 @@ import WireSamples
         #expect(try decoded(received) == [.cancel(id: 1), .chunk(id: 2, isResponse: true, bytes: chunk), .cancel(id: 3)])
     }
 
-    /// The receiver refuses frames of too many items and frames that decode into too much memory: what a busy tick gathers must be neither.
-    @Test func manySmallestItemsAreAcceptedByTheReceiver() throws {
+    /// The receiver rejects frames that have too many items or need too much memory to decode. Batching must not produce such frames.
+    @Test func receiverAcceptsLargeBatchesOfTinyItems() throws {
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)
         let member = Member(MemberRecord(id: PeerID(high: 0, low: 1), address: PeerAddress(host: "h", port: 1)), status: .alive)
         let appends: [(String, (inout OutboundFrames, UInt64) -> Void)] = [

@@ -6,7 +6,7 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import WireSamples
 
-/// A peer that plays its side of an insecure handshake by itself and then sends what the test wants. Blocking: use it on ``blocking(_:)``.
+/// A scripted peer on a raw socket, which sends whatever a test tells it to. Its methods block, so call them inside ``blocking(_:)``.
 final class RawPeer {
     struct Failed: Error { let call: String, errno: CInt }
 
@@ -14,25 +14,25 @@ final class RawPeer {
     private var splitter = FrameSplitter()
     private var sealer: FrameSealer?
     private var bytesRead = 0
-    /// All that came behind the handshake, as it came.
+    /// The raw bytes received after the handshake. They are recorded only on encrypted connections.
     private(set) var recorded: [UInt8] = []
 
-    /// Runs work that blocks where it may: on a thread of its own, as tests that run side by side would wait for each other on a shared one.
+    /// Runs blocking work on a new thread, because parallel tests would wait for each other on a shared one.
     static func blocking<Success: Sendable>(_ body: @escaping @Sendable () throws -> Success) async throws -> Success {
         try await withCheckedThrowingContinuation { continuation in
             Thread.detachNewThread { continuation.resume(with: Result { try body() }) }
         }
     }
 
-    /// Of a connection that was accepted.
+    /// Wraps an accepted connection.
     fileprivate init(descriptor: CInt) {
         self.descriptor = descriptor
         setPatience()
     }
 
     /// - Parameters:
-    ///   - host: the last byte of the loopback address to dial from.
-    ///   - windowBytes: what the kernel takes in for us before we read it, about; 0: the system's choice.
+    ///   - host: The last byte of the loopback address to dial from.
+    ///   - windowBytes: The approximate size of the kernel's receive buffer, or 0 for the system default.
     init(port: UInt16, from host: UInt8 = 1, windowBytes: CInt = 0) throws {
         descriptor = makeTCPSocket()
         if windowBytes > 0 {
@@ -65,7 +65,7 @@ final class RawPeer {
         }
     }
 
-    /// Hello, finish and hello frame at once: without a secret the finish is known before the answer.
+    /// Returns the hello, the finish and the hello frame together. Without a secret, the finish does not depend on the answer.
     static func introduction(
         of id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint, hlc: UInt64 = 0
     ) -> [UInt8] {
@@ -83,7 +83,7 @@ final class RawPeer {
         return .hello(record, settings)
     }
 
-    /// The listener's side of the handshake, as a peer that is reached at `port`. False: the other end has closed.
+    /// Performs the listener's side of the handshake as a peer that advertises `port`. Returns `false` if the other end closed.
     func welcome(as id: PeerID, port: UInt16, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint) -> Bool {
         var handshake = ListenerHandshake(configuration)
         guard let hello = read(count: HandshakeSize.hello), case .answer(let answer) = handshake.handle(hello: hello), write(answer),
@@ -92,8 +92,8 @@ final class RawPeer {
         return write(Self.helloFrame(of: id, port: port, settings))
     }
 
-    /// The dialer's side of a handshake with a secret, then the hello frame. From here on ``read()`` decrypts and ``say(_:)`` encrypts, if that was
-    /// agreed on. Nil: refused, or closed.
+    /// Performs the dialer's side of a handshake with a secret, and sends the hello frame. If a cipher was negotiated, ``read()`` and
+    /// ``say(_:)`` use it from then on. Returns `nil` if the handshake was rejected or the connection closed.
     func greet(as id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint) -> HandshakeResult? {
         var handshake = DialerHandshake(configuration, expecting: nil)
         guard write(handshake.hello), let answer = read(count: HandshakeSize.answer),
@@ -104,16 +104,16 @@ final class RawPeer {
         return write(finish) && say([Self.hello(of: id, port: 1, settings)]) ? result : nil
     }
 
-    /// The next frame, as it goes on the wire.
+    /// Returns the wire bytes of the next frame.
     func frame(of messages: [OwnedMessage]) -> [UInt8] {
         let frame = SampleFrame.bytes(of: messages)
         return sealer.map { Array($0.number(ByteBuffer(bytes: frame)).sealed().readableBytesView) } ?? frame
     }
 
-    /// False: the other end has closed.
+    /// Sends the messages in one frame. Returns `false` if the other end has closed.
     func say(_ messages: [OwnedMessage]) -> Bool { write(frame(of: messages)) }
 
-    /// False: the other end has closed.
+    /// Returns `false` if the other end has closed.
     func write(_ bytes: [UInt8]) -> Bool {
         var rest = bytes[...]
         while !rest.isEmpty {
@@ -124,7 +124,7 @@ final class RawPeer {
         return true
     }
 
-    /// The next frames, or nil at the end of the stream.
+    /// Returns the messages from one socket read, or `nil` at the end of the stream.
     func read() -> [OwnedMessage]? {
         var bytes = [UInt8](repeating: 0, count: 65_536)
         let count = recv(descriptor, &bytes, bytes.count, 0)
@@ -139,7 +139,7 @@ final class RawPeer {
         return messages
     }
 
-    /// Reads until a message fits; how many bytes came until then, or nil at the end of the stream.
+    /// Reads until a message matches. Returns the number of bytes read, or `nil` if the stream ended first.
     func bytes(until isWanted: (OwnedMessage) -> Bool) -> Int? {
         let before = bytesRead
         while let messages = read() {
@@ -148,7 +148,7 @@ final class RawPeer {
         return nil
     }
 
-    /// Skips the answer to our hello.
+    /// Reads and discards the handshake answer.
     func readAnswer() -> Bool { read(count: HandshakeSize.answer) != nil }
 
     private func read(count: Int) -> [UInt8]? {
@@ -156,7 +156,7 @@ final class RawPeer {
         return recv(descriptor, &bytes, count, CInt(MSG_WAITALL)) == count ? bytes : nil
     }
 
-    /// All frames up to the end of the stream.
+    /// Returns all messages up to the end of the stream.
     func readAll() -> [OwnedMessage] {
         var messages: [OwnedMessage] = []
         while let more = read() { messages += more }
@@ -165,19 +165,19 @@ final class RawPeer {
 
     func closeBothWays() { shutdown(descriptor, CInt(SHUT_RDWR)) }
 
-    /// Makes the close a reset.
+    /// Configures the socket to send a reset when it is closed.
     func closeByReset() {
         var option = linger(l_onoff: 1, l_linger: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &option, socklen_t(MemoryLayout.size(ofValue: option)))
     }
 }
 
-/// A listening socket whose connections a test handles by itself.
+/// A listening socket on loopback, whose connections a test accepts as `RawPeer`s.
 final class RawListener {
     private let descriptor: CInt
     let address: PeerAddress
 
-    /// - Parameter backlog: connections that the kernel finishes before they are accepted, about.
+    /// - Parameter backlog: The approximate number of connections that the kernel completes before they are accepted.
     init(backlog: CInt = 64) throws {
         let descriptor = makeTCPSocket()
         self.descriptor = descriptor
@@ -196,13 +196,13 @@ final class RawListener {
 
     deinit { close(descriptor) }
 
-    /// The next connection, or nil when none came for 20 s or the listener was closed.
+    /// Returns the next connection, or `nil` if none arrived for 20 s or the listener was stopped.
     func accept() -> RawPeer? {
         let accepted = systemAccept(descriptor)
         return accepted < 0 ? nil : RawPeer(descriptor: accepted)
     }
 
-    /// Wakes who waits in ``accept()``; later dials are refused.
+    /// Unblocks ``accept()``, and makes the port refuse further connections.
     func stop() { shutdown(descriptor, CInt(SHUT_RDWR)) }
 }
 

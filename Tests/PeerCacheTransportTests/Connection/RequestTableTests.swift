@@ -3,7 +3,7 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// A class, so that `#expect` can call it.
+/// Wraps a `RequestTable` in a class, so that `#expect` can call its mutating methods.
 private final class Bench<Waiter> {
     private var table: RequestTable<Waiter>
 
@@ -22,7 +22,7 @@ private final class Bench<Waiter> {
 
 @Suite struct RequestTableTests {
 
-    @Test func anAnswerToAnEarlierUserOfThePlaceIsNotTaken() throws {
+    @Test func staleIDDoesNotMatchReusedEntry() throws {
         let table = Bench<String>(countMax: 4)
         let first = try #require(table.insert("a"))
         #expect(first != 0)
@@ -35,14 +35,14 @@ private final class Bench<Waiter> {
         #expect(table.count == 0)
     }
 
-    @Test func nobodyWaitsUnderIdsThatWereNeverGivenOut() throws {
+    @Test func unknownIDsHaveNoWaiter() throws {
         let table = Bench<String>(countMax: 4)
         let id = try #require(table.insert("a"))
         for strange in [0, 1, UInt64(UInt32.max), 1 << 63, .max, id &+ 1, id &+ 1 << 32] { #expect(table.take(strange) == nil) }
         #expect(table.take(id) == "a")
     }
 
-    @Test func atMostSoMany() throws {
+    @Test func insertFailsAtCountLimit() throws {
         let table = Bench<String>(countMax: 2)
         let first = try #require(table.insert("a"))
         #expect(table.insert("b") != nil)
@@ -51,7 +51,7 @@ private final class Bench<Waiter> {
         #expect(table.insert("c") != nil)
     }
 
-    @Test func expiresAtTheDeadlineOrWhenThePeerIsSilent() {
+    @Test func requestsExpireByDeadlineOrSendTime() {
         let table = Bench<String>(countMax: 8)
         #expect(table.insert("early", now: 0, deadline: 50) != nil && table.insert("late", now: 20, deadline: 500) != nil)
         #expect(table.takeExpired(now: 49).isEmpty)
@@ -75,7 +75,7 @@ private final class Bench<Waiter> {
         #expect(withoutProbe.isEmpty && withProbe.map(\.waiter) == ["limited"])
     }
 
-    @Test(arguments: Seeds.chosen(1...50)) func behavesLikeAModel(seed: UInt64) {
+    @Test(arguments: Seeds.chosen(1...50)) func matchesReferenceModel(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let table = Bench<UInt64>(countMax: 16)
         var model: [UInt64: (waiter: UInt64, deadline: Int64)] = [:]

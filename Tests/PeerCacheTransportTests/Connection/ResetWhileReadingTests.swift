@@ -6,10 +6,10 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// A connection that is reset while its last requests are being looked at.
+/// Tests a connection that is reset while its last requests are being handled.
 @Suite(.timeLimit(.minutes(2))) struct ResetWhileReadingTests {
-    /// The first answers leave in the midst of a frame. Their write fails, and NIO then reads what the socket still has.
-    @Test func whatIsLeftInTheSocketDoesNotDisturbTheFrameAtHand() async throws {
+    /// The first responses are flushed in the middle of a frame. That write fails, and NIO then reads the remaining bytes reentrantly.
+    @Test func reentrantReadDoesNotCorruptCurrentFrame() async throws {
         try await TransportBench.run { bench in
             for round in 1...20 as ClosedRange<UInt64> {
                 var peer: RawPeer? = try await bench.peer(PeerID(high: 0xF1, low: round)).0
@@ -24,7 +24,7 @@ import WireSamples
                         connection.respond(WireResponse(id: id, status: .ok))
                     }
                 }
-                // The first frame is read alone, as the socket's first read is short; the others are what is left.
+                // The first read is short, so it contains only the first frame. The others stay in the socket.
                 let frames = (0..<20).map { $0 * 100 + 1...$0 * 100 + 60 as ClosedRange<UInt64> }, bytes = frames.flatMap(frame)
                 _ = peer?.write(bytes)
                 peer?.closeByReset()

@@ -5,7 +5,7 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// A peer that is connected and says nothing, and one that only takes long.
+/// Checks that a connection distinguishes an unresponsive peer from one that is only slow.
 @Suite(.timeLimit(.minutes(2))) struct SilentPeerTests {
     private let id = PeerID(high: 0xF0, low: 3)
 
@@ -25,18 +25,18 @@ import WireSamples
         return Array(frames.take(hlc: 0).readableBytesView)
     }
 
-    @Test func onlyTheFirstCallWaitsUntilThePeerIsHeardAgain() async throws {
+    @Test func callsFailFastUntilUnresponsivePeerRecovers() async throws {
         try await TransportBench.run(limits: { $0.silentMax = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             #expect(await call(connection) == .failure(.timedOut))
-            // Each would wait for a second.
+            // If they did not fail immediately, each of these calls would take a second.
             let began = ContinuousClock.now
             for _ in 0..<100 { #expect(await call(connection) == .failure(.timedOut)) }
             #expect(ContinuousClock.now - began < .seconds(20))
             #expect(connection.requestsInFlight == 0)
 
             #expect(peer.write(answers(to: [4711])))
-            // Waits again, until it has its answer.
+            // Now that the peer has sent something, calls wait for their responses again.
             let box = UncheckedBox(peer), answers = answers
             async let answer = RawPeer.blocking {
                 while let messages = box.value.read() {
@@ -62,8 +62,8 @@ import WireSamples
         }
     }
 
-    /// Whoever answers the question for a sign of life may take as long as the deadline allows.
-    @Test func aPeerThatLivesMayTakeLong() async throws {
+    /// A peer that responds to liveness probes may take as long as the deadline allows.
+    @Test func slowPeerThatAnswersProbesDoesNotTimeOut() async throws {
         try await TransportBench.run(limits: { $0.silentMax = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
             let box = UncheckedBox(peer), answers = answers

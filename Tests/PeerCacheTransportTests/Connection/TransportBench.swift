@@ -7,7 +7,7 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 
-/// One insecure transport on a loopback port, without anything behind it.
+/// Runs one transport on a loopback port for a test, insecure by default and with no cache behind it.
 final class TransportBench: Sendable {
     static let id = PeerID(high: 0xE0, low: 0xE1)
     let transport: PeerTransport
@@ -29,7 +29,7 @@ final class TransportBench: Sendable {
             group: MultiThreadedEventLoopGroup.singleton,
             logger: Logger(label: "bench") { _ in SwiftLogNoOpLogHandler() })
         configuration.limits.requestsMax = 100
-        // A test's peer says only what the test needs, however slow the machine is.
+        // Use long timeouts, because scripted peers send only what the test needs and the host may be slow.
         configuration.limits.silentMax = .seconds(100)
         configuration.gossip.period = .seconds(60)
         configure(&configuration)
@@ -48,10 +48,10 @@ final class TransportBench: Sendable {
         running = Task { await transport.run() }
     }
 
-    /// What it has told of the membership so far.
+    /// The membership events emitted so far.
     var events: [MembershipEvent] { heard.all }
 
-    /// What the membership was told of dials and connections so far, but for handshakes.
+    /// The outcomes of dials and connections reported so far, except for successful handshakes.
     var evidence: [GossipMachine.Evidence] { reported.all.filter { if case .established = $0 { false } else { true } } }
 
     func stop() async {
@@ -59,7 +59,7 @@ final class TransportBench: Sendable {
         await transport.stop()
     }
 
-    /// What a peer of this id sends first.
+    /// Returns the bytes that a peer with this ID sends to establish a connection.
     func introduction(of id: PeerID, hlc: UInt64 = 0) throws -> [UInt8] {
         RawPeer.introduction(of: id, try Self.handshake(of: id), settings, hlc: hlc)
     }
@@ -68,7 +68,7 @@ final class TransportBench: Sendable {
         try HandshakeConfiguration(cluster: "bench", security: .insecure, me: id)
     }
 
-    /// A raw peer of this id that is connected.
+    /// Connects a raw peer with this ID, and returns it with the transport's end of the connection.
     func peer(_ id: PeerID, windowBytes: CInt = 0) async throws -> (RawPeer, PeerConnection) {
         let introduction = try introduction(of: id), port = port
         let peer = try await RawPeer.blocking {
@@ -97,7 +97,7 @@ final class TransportBench: Sendable {
     }
 }
 
-/// Keeps everything.
+/// A thread-safe list in which tests collect values.
 final class Recorder<Element: Sendable>: Sendable {
     private let elements = Lock<[Element]>([])
     var all: [Element] { elements.withLock { $0 } }
@@ -105,13 +105,13 @@ final class Recorder<Element: Sendable>: Sendable {
     func append(_ element: Element) { elements.withLock { $0.append(element) } }
 }
 
-/// Answers nothing, but what the test answers.
+/// A request handler that counts requests. It responds only if the test does so in `onRequest`.
 final class RequestCounter: PeerRequestHandler {
     private let state = Lock((requests: 0, closed: 0))
-    /// On the event loop, with the request's id.
+    /// Called on the event loop with each request's ID.
     let onRequest = Lock<(@Sendable (UInt64, PeerConnection) -> Void)?>(nil)
     var requests: Int { state.withLock { $0.requests } }
-    /// Connections that have ended.
+    /// The number of connections that have closed.
     var closed: Int { state.withLock { $0.closed } }
 
     func handle(_ request: WireRequest, on connection: PeerConnection) {
@@ -123,7 +123,7 @@ final class RequestCounter: PeerRequestHandler {
     func closed(_ connection: PeerConnection) { state.withLock { $0.closed += 1 } }
 }
 
-/// Polls until the condition holds; the time is only a bound.
+/// Polls until the condition holds, and returns `false` if it still does not after 20 s.
 func eventually(_ condition: () -> Bool) async throws -> Bool {
     let deadline = ContinuousClock.now + .seconds(20)
     while ContinuousClock.now < deadline {

@@ -6,7 +6,7 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// A class, so that `#expect` can call it.
+/// Wraps a `ValueAssembly` in a class, so that `#expect` can call its mutating methods.
 private final class Bench {
     private var assembly: ValueAssembly
 
@@ -40,8 +40,8 @@ private final class Bench {
     }
     private let response = ValueAssembly.Header.response(PeerResponse(status: .ok))
 
-    /// The frame that brought them is gone when the value is complete.
-    @Test func allFieldsOfARequestAreKept() {
+    /// The frame that carried the header is gone by the time the value is complete.
+    @Test func storedRequestCopiesItsFields() {
         var stored: StoredRequest?
         let frame = UnsafeMutableRawBufferPointer.allocate(byteCount: 4, alignment: 1)
         frame.copyBytes(from: [1, 2, 3, 4])
@@ -56,7 +56,7 @@ private final class Bench {
         }
     }
 
-    @Test func requestsAndResponsesOfOneIdAreApart() throws {
+    @Test func requestAndResponseWithSameIDAreSeparate() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request, bytes: 3))
         #expect(assembly.begin(1, response, bytes: 2))
@@ -71,7 +71,7 @@ private final class Bench {
             #expect(request.key.elementsEqual([1, 2]) && request.cache.elementsEqual([3]) && request.value.elementsEqual([1, 2, 3]))
             #expect(request.chunkedBytes == 0)
         }
-        // It is over: what comes behind is ignored.
+        // The value is complete, so further chunks are ignored.
         #expect(try assembly.add([1], 1) == nil)
     }
 
@@ -89,15 +89,15 @@ private final class Bench {
         #expect(assembly.begin(4, request, bytes: 1000))
     }
 
-    @Test func moreThanAnnouncedIsRefused() throws {
+    @Test func bytesBeyondAnnouncedSizeAreRejected() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request, bytes: 3))
         #expect(try assembly.add([1, 2], 1) == nil)
         #expect(throws: WireError.badChunk) { try assembly.add([3, 4], 1) }
     }
 
-    /// However much room the value has left.
-    @Test func chunksHaveABound() throws {
+    /// The chunk size limit applies regardless of how much of the value is still missing.
+    @Test func oversizedChunksAreRejected() throws {
         let chunkBytes = WireLimits.chunkBytes
         let assembly = Bench(ConnectionLimits())
         #expect(assembly.begin(1, request, bytes: UInt64(2 * chunkBytes)))
@@ -107,7 +107,7 @@ private final class Bench {
         #expect(throws: WireError.badChunk) { try assembly.add([UInt8](repeating: 1, count: chunkBytes + 1), 2) }
     }
 
-    /// Chunks of any size, empty ones too, come to the value that was announced, and only then.
+    /// Chunks may have any size, including zero. The value completes exactly when it reaches the announced size.
     @Test func emptyChunksAddNothing() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request, bytes: 2))
@@ -117,8 +117,8 @@ private final class Bench {
         #expect(try assembly.add([8], 1)?.value == ByteBuffer(bytes: [7, 8]))
     }
 
-    /// Only requests count: an answer was asked for, and its request has its own bound.
-    @Test func aCompleteValueMakesRoom() throws {
+    /// Only requests count towards `assembliesMax`. Responses are already limited by the number of requests in flight.
+    @Test func completedValueMakesRoomForAnother() throws {
         var limits = limits
         limits.assembliesMax = 2
         let assembly = Bench(limits)
@@ -133,8 +133,8 @@ private final class Bench {
         }
     }
 
-    /// Who gives up withdraws the own request, and nothing else under that id.
-    @Test func givingUpWithdrawsNoCopyAndNoAnswer() throws {
+    /// A cancellation drops only the caller's own request, and nothing else with that ID.
+    @Test func cancelKeepsReplicatedWritesAndResponses() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request(.apply), bytes: 1) && assembly.begin(2, response, bytes: 1))
         #expect(assembly.begin(3, request, bytes: 1) && assembly.begin(4, request, bytes: 1))
@@ -145,8 +145,8 @@ private final class Bench {
         #expect(try assembly.add([9], 4) != nil)
     }
 
-    /// The time runs from the announcement: bytes that drip in do not prolong it.
-    @Test func whoDripsIsDropped() throws {
+    /// The timeout starts at the announcement, and is not extended by chunks that trickle in.
+    @Test func tricklingChunksDoNotExtendTimeout() throws {
         let assembly = Bench(limits)
         let timeout = limits.assemblyTimeout.nanosecondsSaturating
         #expect(assembly.begin(1, request, bytes: 1000, now: 5))
@@ -156,12 +156,12 @@ private final class Bench {
             assembly.expire(now: 5 + timeout / 10 * step)
         }
         assembly.expire(now: 6 + timeout)
-        // The other one is younger.
+        // The second value started later, so it has not expired.
         #expect(try assembly.add([1, 2], 2)?.value == ByteBuffer(bytes: [1, 2]))
         #expect(try assembly.add([UInt8](repeating: 1, count: 990), 1) == nil)
     }
 
-    @Test func theSlowAreDropped() throws {
+    @Test func incompleteValueExpiresAfterTimeout() throws {
         let assembly = Bench(limits)
         let timeout = limits.assemblyTimeout.nanosecondsSaturating
         #expect(assembly.begin(1, request, bytes: 1000))
@@ -173,8 +173,8 @@ private final class Bench {
         #expect(try assembly.add([1], 1)?.value == ByteBuffer(bytes: [1]))
     }
 
-    /// Every announced byte is given back, whatever the order: at the end the whole room is free.
-    @Test(arguments: Seeds.chosen(1...30)) func roomIsGivenBack(seed: UInt64) throws {
+    /// After any sequence of operations, every reserved byte is released and the whole budget is free again.
+    @Test(arguments: Seeds.chosen(1...30)) func allReservedBytesAreReleased(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let assembly = Bench(limits)
         for step in 0..<500 {

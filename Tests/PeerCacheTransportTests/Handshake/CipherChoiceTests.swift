@@ -1,7 +1,7 @@
 import PeerCacheTransport
 import Testing
 
-/// Peers with a shared secret encrypt what they say to each other, or do not connect: Handshake.md, "Frames".
+/// Checks that peers with a shared secret either encrypt their frames or do not connect (Handshake.md, "Frames").
 @Suite struct CipherChoiceTests {
     private static let today = FrameCiphers.aes256GCM, later: FrameCiphers = [.aes256GCM, Fixture.later], muchLater = Fixture.later
 
@@ -10,7 +10,7 @@ import Testing
             (today, today, true), (today, later, true), (later, today, true),
             ([], today, false), (today, [], false), ([], [], false), (today, muchLater, false), (muchLater, today, false),
         ] as [(FrameCiphers, FrameCiphers, Bool)])
-    func bothEncryptOrTheListenerRefuses(dialer: FrameCiphers, listener: FrameCiphers, isEncrypted: Bool) {
+    func listenerRejectsHelloWithoutCommonCipher(dialer: FrameCiphers, listener: FrameCiphers, isEncrypted: Bool) {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, ciphers: dialer)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, ciphers: listener)))
@@ -19,15 +19,15 @@ import Testing
         #expect((exchange.refusal == .version && exchange.dialerError == .refused(.version)) == !isEncrypted)
     }
 
-    /// Somebody on the path who takes out the offer, or the choice, or both.
-    @Test(arguments: [(true, false), (false, true), (true, true)]) func nobodyOnThePathMakesFramesPlain(offer: Bool, choice: Bool) {
+    /// An attacker on the network removes the offered ciphers, the chosen cipher, or both.
+    @Test(arguments: [(true, false), (false, true), (true, true)]) func cipherDowngradeFails(offer: Bool, choice: Bool) {
         let exchange = Exchange(
             Fixture.dialer(), Fixture.listener(), changeHello: { offer ? $0.replacing(13..<14, with: [0]) : $0 },
             changeAnswer: { choice ? $0.replacing(3..<4, with: [0]) : $0 })
         #expect(exchange.isSucceededNowhere && exchange.dialerError == (offer ? .refused(.version) : .malformed))
     }
 
-    @Test func withoutASecretNothingIsOffered() {
+    @Test func insecureHandshakeOffersNoCipher() {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure)))

@@ -6,7 +6,7 @@ import WireSamples
 
 @testable import PeerCacheTransport
 
-/// Encrypted frames without a socket: Handshake.md, "Frames".
+/// Tests frame encryption without a socket (Handshake.md, "Frames").
 @Suite struct FrameCipherTests {
     private static func result(from number: UInt64) -> HandshakeResult {
         let keys = FrameKeys(
@@ -28,7 +28,7 @@ import WireSamples
         return Array(sealer.number(ByteBuffer(bytes: SampleFrame.framed(payload))).sealed().readableBytesView)
     }
 
-    /// Computed by a second implementation of Handshake.md, "Frames"; changes only with the wire.
+    /// The vectors come from a second implementation of Handshake.md, "Frames". They change only if the wire format does.
     @Test(
         arguments: [
             (true, 0, "000000201f22165e81d6072b695f7f3bcc8c8f5185ae42e3a533d58a39c51736e312714e"),
@@ -40,7 +40,7 @@ import WireSamples
             (false, 65_536, "000000202a2d329106e86dc4082a6de8bb54a1ba8eb00fb4a618239e3140bcb69f467f0f"),
             (false, 200_000, "0000002052c3a7d6a7e5d71b15ce34e3115e0eec8b32d1740b86279eacf7fe9f7d0cb94f"),
         ] as [(Bool, UInt64, String)])
-    func theBytesOnTheWireAreFixed(isDialer: Bool, number: UInt64, expected: String) throws {
+    func encryptedFramesMatchTestVectors(isDialer: Bool, number: UInt64, expected: String) throws {
         let ends = try ends(from: number)
         let sealed = seal("payload", isDialer ? ends.dialer.sealer : ends.listener.sealer)
         #expect(sealed.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined() == expected)
@@ -50,7 +50,7 @@ import WireSamples
         #expect(opened.map { Array($0.readableBytesView.dropFirst(9)) } == Array("payload".utf8))
     }
 
-    @Test func onlyTheNextFrameAsItWasSentIsOpened() throws {
+    @Test func onlyNextUnmodifiedFrameIsAccepted() throws {
         let ends = try ends()
         let frames = (0..<3).map { seal("frame \($0)", ends.dialer.sealer) }, own = seal("own", ends.listener.sealer)
         func opened(_ frames: [[UInt8]]) -> Int {
@@ -68,14 +68,14 @@ import WireSamples
         #expect(opened([frames[1], frames[0]]) == -1, "two have changed places")
         #expect(opened([own]) == -1, "its own frame comes back")
         for bit in 0..<frames[0].count * 8 {
-            // With a bit of the length changed it may wait for more; nothing is opened in any case.
+            // If the bit is in the length, the splitter may wait for more bytes. In either case, no frame is returned.
             let count = opened([frames[0].flipping(bit: bit)])
             #expect(count == -1, "bit \(bit)")
         }
     }
 
-    /// By the length alone, before any byte behind it is waited for.
-    @Test func impossibleLengthsAreRefused() throws {
+    /// The frame is rejected by its length alone, without waiting for its payload.
+    @Test func invalidLengthsAreRejected() throws {
         let longest = UInt32(WireLimits.frameBytesMax + 16)
         for length in [0, 1, 15, 24, longest + 1, .max] {
             var splitter = FrameSplitter(try ends().listener.opener)
@@ -92,7 +92,7 @@ import WireSamples
         }
     }
 
-    @Test(arguments: [9, WireLimits.frameBytesMax]) func theShortestAndTheLongestPass(count: Int) throws {
+    @Test(arguments: [9, WireLimits.frameBytesMax]) func shortestAndLongestFramesAreAccepted(count: Int) throws {
         let ends = try ends(), payload = [UInt8](repeating: 7, count: count)
         var splitter = FrameSplitter(ends.listener.opener)
         splitter.push(ends.dialer.sealer.number(ByteBuffer(bytes: SampleFrame.framed(payload))).sealed())
@@ -100,7 +100,7 @@ import WireSamples
         #expect(opened.map { Array($0.readableBytesView) } == payload)
     }
 
-    /// A call costs no buffer for encrypted bytes on either side.
+    /// Neither side allocates an extra buffer per frame for encryption.
     @Test func framesAreEncryptedInPlaceAndDecryptedIntoOneBuffer() throws {
         func address(_ buffer: borrowing ByteBuffer) -> UnsafeRawPointer? { buffer.withUnsafeReadableBytes { $0.baseAddress } }
         let ends = try ends()
@@ -116,12 +116,12 @@ import WireSamples
         #expect(payloads[0] != nil && Set(payloads).count == 1)
     }
 
-    /// In the order of their numbers.
+    /// Collects blocks in the order of their frame numbers.
     private final class Blocks: Sendable {
         let all = Lock<[OutgoingFrames]>([])
     }
 
-    /// Numbers are given in order, and frames encrypted in any, also while the key changes.
+    /// Frames are numbered in order but can be encrypted in any order, even across a key rotation.
     @Test func manyThreadsShareOneCounter() async throws {
         let ends = try ends(from: 65_000), blocks = Blocks()
         await withTaskGroup(of: Void.self) { group in

@@ -2,7 +2,7 @@ import PeerCacheTestTools
 import PeerCacheTransport
 import Testing
 
-/// Messages that were made up, changed, replayed or sent to somebody else: Handshake.md, "Handshake".
+/// Tests forged, modified, replayed and redirected handshake messages (Handshake.md, "Handshake").
 @Suite struct HandshakeAttackTests {
     #if DEBUG
     static let rounds = 10_000
@@ -10,15 +10,15 @@ import Testing
     static let rounds = 100_000
     #endif
 
-    /// The shell decodes frames only after `handle(finish:)` returned; the spy counts how often it would have.
+    /// The transport decodes frames only after `handle(finish:)` has succeeded, so `decoderCalls` counts how often it would have.
     @Test(arguments: [UInt64(1)])
-    func randomOrCutHandshakesReachNoDecoder(seed: UInt64) {
+    func randomOrTruncatedHandshakesNeverReachDecoder(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var decoderCalls = 0, dialerBelieved = 0, answers = 0
         let valid = Fixture.dialer(seed: 3).hello
         for round in 0..<Self.rounds {
             var dialer = Fixture.dialer(seed: 4), listener = Fixture.listener(seed: 5)
-            // One in 32 begins with a good hello, so that the finish is tried as well; the others are random, cut, or random with a good start.
+            // One round in 32 uses a valid hello, so that the finish is tested too. The other rounds use a damaged one.
             let hello = round % 32 == 0 ? valid : Self.damaged(valid, &random)
             if let answer = listener.answer(to: hello) {
                 answers += 1
@@ -38,7 +38,7 @@ import Testing
         (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
 
-    /// Random, cut, lengthened, or good up to some byte. Never `good` itself.
+    /// Returns random bytes, or `good` truncated, extended or corrupted from some offset on. The result never equals `good`.
     private static func damaged(_ good: [UInt8], _ random: inout SeededRandom) -> [UInt8] {
         let cut = Int(random.next() % UInt64(max(1, good.count)))
         switch random.next() % 4 {
@@ -53,7 +53,7 @@ import Testing
         let recorded = Exchange(Fixture.dialer(seed: 1), Fixture.listener(seed: 2))
         #expect(recorded.listenerResult != nil)
         var listener = Fixture.listener(seed: 3)
-        let answer = listener.answer(to: recorded.hello)  // a replayed hello is answered, under a fresh nonce and key
+        let answer = listener.answer(to: recorded.hello)  // A replayed hello is answered, but with a new nonce and key.
         #expect(answer != nil && answer != recorded.answer)
         let finish = listener.errorOfFinish(recorded.finish)
         #expect(finish == .wrongProof)
@@ -62,16 +62,16 @@ import Testing
         #expect(error == .wrongProof)
     }
 
-    @Test func theDialersOwnMessagesReflectedFail() {
+    @Test func reflectedMessagesFail() {
         var dialer = Fixture.dialer()
         let hello = dialer.hello
         let reflected = dialer.errorOfAnswer(hello)
         #expect(reflected == .malformed)
-        var own = Fixture.listener(Fixture.configuration(Fixture.dialerID))  // to its own listener
+        var own = Fixture.listener(Fixture.configuration(Fixture.dialerID))  // Reflect the hello to the dialer's own listener.
         _ = own.handle(hello: hello)
         let unproved = own.errorOfFinish(Array(hello[96...]))
         #expect(unproved == .wrongProof)
-        // The dialer's nonce, key and id in a well-formed answer, and the listener's MAC sent back as the finish.
+        // Reflect the dialer's nonce, key and ID in a well-formed answer, and then the listener's MAC as the finish.
         let honest = Exchange(Fixture.dialer(), Fixture.listener())
         dialer = Fixture.dialer()
         let mirrored = honest.answer.replacing(16..<48, with: hello[32..<64]).replacing(48..<80, with: hello[64..<96])
@@ -81,7 +81,7 @@ import Testing
         #expect(echoed.listenerError == .wrongProof)
     }
 
-    @Test func halvesOfDifferentHandshakesDoNotJoin() {
+    @Test func messagesFromDifferentHandshakesCannotBeMixed() {
         let other = Exchange(Fixture.dialer(seed: 11), Fixture.listener(seed: 12))
         let answer = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeAnswer: { _ in other.answer })
         #expect(answer.isSucceededNowhere && answer.dialerError == .wrongProof)
@@ -90,14 +90,14 @@ import Testing
         #expect(proof.isSucceededNowhere && proof.dialerError == .wrongProof)
         let finish = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeFinish: { _ in other.finish })
         #expect(finish.listenerError == .wrongProof)
-        // A peer's proof passed on by somebody between: the id in the answer is not the passer's own to change.
+        // An attacker who relays a peer's answer cannot change the ID in it.
         let redirected = Exchange(
             Fixture.dialer(seed: 21), Fixture.listener(seed: 22),
             changeAnswer: { $0.replacing(80..<96, with: [UInt8](repeating: 7, count: 16)) })
         #expect(redirected.isSucceededNowhere)
     }
 
-    @Test func strippedOffersFail() {
+    @Test func versionDowngradeFails() {
         let versions: ([UInt8]) -> [UInt8] = { $0.replacing(10..<12, with: [0, 1]) }
         let version = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: versions)
         #expect(version.isSucceededNowhere && version.dialerError == .wrongProof)
@@ -106,7 +106,7 @@ import Testing
         #expect(both.isSucceededNowhere)
     }
 
-    /// RFC 7748 §6.1; the points of order 1, 2, 4 and 8 and their encodings above the prime, as listed in cr.yp.to/ecdh.html.
+    /// The points of order 1, 2, 4 and 8, and their encodings above the prime, as listed in cr.yp.to/ecdh.html. See RFC 7748 §6.1.
     static let lowOrderPoints: [[UInt8]] = {
         let eight: [UInt8] = [
             0xE0, 0xEB, 0x7A, 0x7C, 0x3B, 0x41, 0xB8, 0xAE, 0x16, 0x56, 0xE3, 0xFA, 0xF1, 0x9F, 0xC4, 0x6A, 0xDA, 0x09, 0x8D, 0xEB, 0x9C,
@@ -121,7 +121,7 @@ import Testing
         let zero = [UInt8](repeating: 0, count: 32)
         func nearPrime(_ low: UInt8) -> [UInt8] { [low] + [UInt8](repeating: 0xFF, count: 30) + [0x7F] }
         let points = [zero, zero.replacing(0..<1, with: [1]), eight, otherEight, nearPrime(0xEC), nearPrime(0xED), nearPrime(0xEE)]
-        return points + points.map { $0.flipping(bit: 255) }  // X25519 ignores the top bit
+        return points + points.map { $0.flipping(bit: 255) }  // X25519 ignores the top bit.
     }()
 
     @Test(arguments: lowOrderPoints)
@@ -152,8 +152,8 @@ import Testing
         }
     }
 
-    /// A copy of this process (a cloned machine) listens elsewhere: both ends know its id only when it is proved.
-    @Test func ourOwnIdIsProvedLikeAnyOther() {
+    /// A clone of this process has the same ID at another address. Both sides accept that ID only after authenticating it.
+    @Test func ownIDIsAuthenticatedLikeAnyOther() {
         let own = Fixture.configuration(Fixture.dialerID)
         let twin = Exchange(Fixture.dialer(), Fixture.listener(own))
         #expect(twin.dialerResult?.peer == Fixture.dialerID && twin.listenerResult?.peer == Fixture.dialerID)

@@ -3,7 +3,7 @@ import PeerCacheTestTools
 import PeerCacheTransport
 import Synchronization
 
-/// Configurations and a network of two for handshake tests.
+/// Creates configurations, dialers and listeners for the handshake tests.
 enum Fixture {
     static let dialerID = PeerID(high: 0xD1, low: 0xD2), listenerID = PeerID(high: 0xE1, low: 0xE2)
     static let oldSecret = secret("an old secret of 32 random bytes"), newSecret = secret("a new secret with 32 random bytes")
@@ -45,17 +45,17 @@ enum Fixture {
     }
 }
 
-/// Everything a handshake of two peers produced, or the first failure.
+/// Runs a handshake between two peers in memory, and records the messages and the results or the first failure.
 struct Exchange {
     var hello: [UInt8] = [], answer: [UInt8] = [], finish: [UInt8] = []
     var dialerResult: HandshakeResult?, listenerResult: HandshakeResult?
     var dialerError: HandshakeError?, listenerError: HandshakeError?
     var refusal: HandshakeRefusal?
 
-    /// Neither side believes the other.
+    /// Whether neither side accepted the other.
     var isSucceededNowhere: Bool { dialerResult == nil && listenerResult == nil }
 
-    /// Runs a handshake; the closures are the attacker on the path.
+    /// Runs the handshake. The closures act as an attacker on the network who can modify each message.
     init(
         _ dialer: DialerHandshake, _ listener: ListenerHandshake, changeHello: ([UInt8]) -> [UInt8] = { $0 },
         changeAnswer: ([UInt8]) -> [UInt8] = { $0 }, changeFinish: ([UInt8]) -> [UInt8] = { $0 }
@@ -84,13 +84,13 @@ struct Exchange {
 }
 
 extension ListenerHandshake {
-    /// The answer, or nil when the hello was refused.
+    /// Returns the answer, or `nil` if the hello was rejected.
     mutating func answer(to hello: [UInt8]) -> [UInt8]? {
         guard case .answer(let bytes) = handle(hello: hello) else { return nil }
         return bytes
     }
 
-    /// The error for a finish, or nil when it was accepted.
+    /// Returns the error for a finish, or `nil` if it was accepted.
     mutating func errorOfFinish(_ bytes: [UInt8]) -> HandshakeError? {
         do throws(HandshakeError) {
             _ = try handle(finish: bytes)
@@ -126,7 +126,7 @@ extension [UInt8] {
     }
 }
 
-/// Counts X25519 keys asked for.
+/// An entropy source that counts its calls, which shows whether an X25519 key was generated.
 final class EntropyCounter: Sendable {
     private let asked = Atomic<Int>(0)
     var count: Int { asked.load(ordering: .relaxed) }

@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheTransport
 import Testing
 
-/// Refusals, secrets and their rotation: Handshake.md, "Handshake".
+/// Tests rejected handshakes, secrets and their rotation (Handshake.md, "Handshake").
 @Suite struct HandshakeRefusalTests {
     struct Case: Sendable, CustomTestStringConvertible {
         var name: String, dialer: HandshakeConfiguration, refusal: HandshakeRefusal
@@ -17,7 +17,7 @@ import Testing
     ]
 
     @Test(arguments: cases)
-    func theReasonIsToldBeforeAnyWork(refused: Case) {
+    func helloIsRejectedWithReasonBeforeKeyAgreement(refused: Case) {
         let counter = EntropyCounter()
         let listener = ListenerHandshake(Fixture.configuration(Fixture.listenerID), entropy: counter.source)
         let exchange = Exchange(Fixture.dialer(refused.dialer), listener)
@@ -27,10 +27,10 @@ import Testing
         #expect(listener.refusal(of: exchange.hello) == .refuse(exchange.answer, refused.refusal))
     }
 
-    @Test func aGoodHelloIsNotRefusedAndAWrongProofHasNoReason() {
+    @Test func copiedKeyIDPassesScreeningButFailsAuthentication() {
         let hello = Fixture.dialer().hello
         #expect(Fixture.listener().refusal(of: hello) == nil)
-        // The key id is public: whoever copies it gets past the screen, but not past the proof, and is told nothing.
+        // The key ID is public. An attacker who copies it passes the cheap checks, but fails the MAC check and is given no reason.
         let thief = Fixture.dialer(Fixture.configuration(Fixture.dialerID, Fixture.ring(Fixture.newSecret)))
         var listener = Fixture.listener()
         let answer = listener.answer(to: thief.hello.replacing(16..<32, with: hello[16..<32]))
@@ -43,7 +43,7 @@ import Testing
         let secret = Fixture.configuration(Fixture.dialerID), open = Fixture.configuration(Fixture.listenerID, .insecure)
         let dialsOpen = Exchange(Fixture.dialer(secret), Fixture.listener(open))
         #expect(dialsOpen.isSucceededNowhere && dialsOpen.refusal == .secret)
-        // Even when somebody on the path translates the key ids, the tags and the ciphers.
+        // This holds even if an attacker on the network rewrites the key IDs, the cluster tags and the ciphers.
         let secretIDs = Array(Fixture.dialer(secret).hello[16..<32])
         let openIDs = Array(Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)).hello[16..<32])
         let downgraded = Exchange(
@@ -59,7 +59,7 @@ import Testing
         #expect(upgraded.isSucceededNowhere && upgraded.listenerError == .lowOrderPoint)
     }
 
-    @Test func unknownRolesAndSizesAreClosedWithoutAWord() {
+    @Test func malformedMessagesCloseWithoutResponse() {
         let hello = Fixture.dialer().hello
         for bad in [[], Array(hello.dropLast()), hello + [0], hello.flipping(bit: 0), hello.replacing(12..<13, with: [9])] {
             var listener = Fixture.listener()
@@ -73,7 +73,7 @@ import Testing
         }
     }
 
-    @Test func rotationKeepsEveryPairTalking() {
+    @Test func peersStayCompatibleDuringSecretRotation() {
         let old = Fixture.oldSecret, new = Fixture.newSecret
         let steps = [
             Fixture.ring(old), Fixture.ring(old, accepting: [new]), Fixture.ring(new, accepting: [old]), Fixture.ring(new),
@@ -92,7 +92,7 @@ import Testing
         #expect(skipped.refusal == .secret)
     }
 
-    @Test func theHashKeySurvivesARotation() throws {
+    @Test func hashKeySurvivesSecretRotation() throws {
         let first = Array("an old secret of 32 random bytes".utf8)
         let before = try HashKey(nil, security: Fixture.ring(Fixture.oldSecret), cluster: "shop")
         for security in [Fixture.ring(Fixture.oldSecret, accepting: [Fixture.newSecret]), Fixture.ring(Fixture.newSecret), .insecure] {
@@ -124,7 +124,7 @@ import Testing
 
     private func hash(_ key: String, _ secret: HashSecret) -> UInt64 { Array(key.utf8).withUnsafeBytes { secret.hash($0) } }
 
-    @Test func shortSecretsAreRefusedWithTheReason() {
+    @Test func shortSecretsAndInvalidSettingsThrow() {
         let error = #expect(throws: SecurityConfigurationError.self) { try ClusterSecret("fifteen letters") }
         #expect(error?.message.contains("15 bytes") == true && error?.message.contains("letters") == false)
         #expect(throws: Never.self) { try ClusterSecret("sixteen letters!") }
@@ -139,7 +139,7 @@ import Testing
         #expect(throws: SecurityConfigurationError.self) { try HandshakeConfiguration(cluster: "a", security: .insecure, me: .none) }
     }
 
-    @Test func noDescriptionShowsASecret() throws {
+    @Test func descriptionsNeverContainSecrets() throws {
         let text = "an old secret of 32 random bytes", listing = Array(text.utf8).map(String.init).joined(separator: ", ").prefix(40)
         var listener = Fixture.listener()
         _ = listener.answer(to: Fixture.dialer().hello)

@@ -2,7 +2,7 @@ import PeerCacheCore
 import PeerCacheTransport
 import Testing
 
-/// What a handshake between honest peers gives.
+/// Tests handshakes between well-behaved peers.
 @Suite struct HandshakeTests {
     @Test func bothSidesAgree() throws {
         let exchange = Exchange(
@@ -20,7 +20,7 @@ import Testing
         #expect(exchange.finish.count == HandshakeSize.finish)
     }
 
-    @Test func theSystemsRandomnessGivesFreshNoncesAndKeys() {
+    @Test func systemEntropyProducesFreshNoncesAndKeys() {
         let configuration = Fixture.configuration(Fixture.dialerID)
         let first = DialerHandshake(configuration, expecting: nil).hello, second = DialerHandshake(configuration, expecting: nil).hello
         #expect(first[..<32] == second[..<32])
@@ -29,7 +29,7 @@ import Testing
         #expect(Exchange(DialerHandshake(configuration, expecting: nil), listener).listenerResult != nil)
     }
 
-    @Test func anotherPeerAtTheAddressIsProved() throws {
+    @Test func unexpectedPeerAtAddressIsAuthenticated() throws {
         let exchange = Exchange(Fixture.dialer(expecting: PeerID(high: 7, low: 7)), Fixture.listener())
         let dialer = try #require(exchange.dialerResult), listener = try #require(exchange.listenerResult)
         #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
@@ -40,7 +40,7 @@ import Testing
             (1...1, 1...1, 1), (1...2, 2...3, 2), (1...9, 3...5, 5), (3...5, 1...9, 5), (0...UInt16.max, 4...4, 4), (1...1, 2...2, nil),
             (5...6, 1...4, nil),
         ] as [(ClosedRange<UInt16>, ClosedRange<UInt16>, UInt16?)])
-    func theHighestCommonVersionIsUsed(dialer: ClosedRange<UInt16>, listener: ClosedRange<UInt16>, expected: UInt16?) {
+    func highestCommonVersionIsUsed(dialer: ClosedRange<UInt16>, listener: ClosedRange<UInt16>, expected: UInt16?) {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, versions: dialer)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, versions: listener)))
@@ -48,7 +48,7 @@ import Testing
         #expect(exchange.refusal == (expected == nil ? .version : nil))
     }
 
-    @Test func insecurePeersProveNothingAndGetNoKeys() throws {
+    @Test func insecureHandshakeHasNoMACsOrKeys() throws {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure)))
@@ -63,8 +63,8 @@ import Testing
         #expect(otherCluster.refusal == .cluster)
     }
 
-    /// Computed by a second implementation of Handshake.md, "Messages"; changes only with the wire.
-    @Test func theBytesOnTheWireAreFixed() throws {
+    /// The vectors come from a second implementation of Handshake.md, "Messages". They change only if the wire format does.
+    @Test func messagesMatchTestVectors() throws {
         let exchange = Exchange(Fixture.dialer(), Fixture.listener())
         let keys = try #require(exchange.listenerResult?.frameKeys)
         #expect(digest(exchange.hello) == "8abc61b41dfae3a4")
@@ -77,11 +77,11 @@ import Testing
         Cryptography.sha256(bytes).prefix(8).map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
     }
 
-    @Test func everySecondMessageIsOutOfOrder() {
+    @Test func earlyOrRepeatedMessagesAreOutOfOrder() {
         var dialer = Fixture.dialer(), listener = Fixture.listener()
         let tooEarly = listener.errorOfFinish([UInt8](repeating: 0, count: 32))
         #expect(tooEarly == .outOfOrder)
-        #expect(listener.answer(to: dialer.hello) == nil)  // a finish before the hello ends it
+        #expect(listener.answer(to: dialer.hello) == nil)  // The early finish has ended the handshake.
         listener = Fixture.listener()
         let answer = listener.answer(to: dialer.hello) ?? []
         let second = listener.handle(hello: dialer.hello)

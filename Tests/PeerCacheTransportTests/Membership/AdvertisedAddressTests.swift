@@ -9,15 +9,15 @@ import Testing
 @testable import PeerCacheTransport
 
 @Suite struct AdvertisedAddressTests {
-    /// On many machines the first address of "localhost" is that of IPv6.
-    @Test func whoListensByIPv4AdvertisesNoOtherAddress() async throws {
+    /// On many hosts, "localhost" resolves to its IPv6 address first.
+    @Test func ipv4ListenerAdvertisesIPv4Address() async throws {
         let unknown = PeerAddress(host: "0.0.0.0", port: 0)
         var configuration = TransportConfiguration(
             handshake: try TransportBench.handshake(of: TransportBench.id), settings: SettingsFingerprint(hashKey: 7), bind: unknown,
             record: MemberRecord(id: TransportBench.id, address: unknown), group: MultiThreadedEventLoopGroup.singleton,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         configuration.discovery = { ["::1", "127.0.0.1"].map { PeerAddress(host: $0, port: 7600) } }
-        // Not started: it listens nowhere and dials nobody.
+        // The transport is never started, so it neither listens nor dials.
         let transport = PeerTransport(
             configuration, clock: ClusterClock(), directory: ConnectionDirectory(), requestHandler: RequestCounter())
         let address = await transport.advertisedAddress(listeningAt: try SocketAddress(ipAddress: "0.0.0.0", port: 7600))

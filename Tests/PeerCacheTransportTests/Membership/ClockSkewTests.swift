@@ -5,14 +5,14 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// A peer whose clock is wrong, against one whose clock is right.
+/// Tests connections between a peer with a skewed clock and one with a correct clock.
 @Suite(.timeLimit(.minutes(1))) struct ClockSkewTests {
     private static let aheadMilliseconds: UInt64 = 60_000
 
     private static let ahead: @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds + aheadMilliseconds }
 
-    /// Of two that have just begun the one behind goes forwards, whoever dials.
-    @Test(arguments: [true, false]) func twoThatBeginTogetherAgree(isDialledByTheOneAhead: Bool) async throws {
+    /// If both peers have just started, the clock that is behind moves forward, regardless of which peer dials.
+    @Test(arguments: [true, false]) func newPeersAgreeOnLaterClock(isDialledByTheOneAhead: Bool) async throws {
         let right = ClusterClock(), wrong = ClusterClock(wall: Self.ahead)
         let listener = try await TransportBench(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? right : wrong)
         let seed = listener.address
@@ -27,8 +27,8 @@ import WireSamples
         await listener.stop()
     }
 
-    /// A newcomer whose clock is ahead must begin anew, with the time of the peer that runs.
-    @Test(arguments: [true, false]) func aNewcomerMovesNobody(isDialledByTheOneAhead: Bool) async throws {
+    /// A new peer whose clock is ahead must restart with the time of the established peer.
+    @Test(arguments: [true, false]) func newPeerDoesNotMoveEstablishedClock(isDialledByTheOneAhead: Bool) async throws {
         let running = ClusterClock(ageMilliseconds: 3_600_000), wrong = ClusterClock(wall: Self.ahead)
         let listener = try await TransportBench(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? running : wrong)
         let seed = listener.address
@@ -44,11 +44,11 @@ import WireSamples
         await listener.stop()
     }
 
-    @Test func noClockValueIsOfLaterThanItsLimit() {
+    @Test func mintNeverExceedsItsLimit() {
         let clock = ClusterClock(), now = clock.reading() >> 16
         #expect(clock.mint(above: 0, until: now - 1) == nil)
         #expect(clock.mint(above: 0, until: now + 60_000) != nil)
-        // The hybrid clock may be ahead of the wall clock, and what it has to be above as well.
+        // Both the hybrid clock and the `above` argument can be ahead of the wall clock.
         #expect(clock.hear((now + 5_000) << 16))
         #expect(clock.mint(above: 0, until: now + 4_000) == nil)
         #expect(clock.mint(above: (now + 8_000) << 16, until: now + 7_000) == nil)
@@ -56,8 +56,8 @@ import WireSamples
         #expect(clock.mint(above: 0, until: now + 60_000) != nil)
     }
 
-    /// The one behind refuses, too; but it would be a member until then, and be given slots.
-    @Test func aHelloThatIsTooFarBehindIsRefused() async throws {
+    /// The peer that is behind closes the connection too, but until then it would be a member and would be assigned slots.
+    @Test func helloTooFarBehindIsRejected() async throws {
         try await run { bench in
             let behind = try bench.introduction(of: Self.id, hlc: (ClusterClock.wallMilliseconds - Self.aheadMilliseconds) << 16)
             #expect(try await goodbyes(to: behind, at: bench.port) == [.clockSkew])
@@ -66,8 +66,8 @@ import WireSamples
         }
     }
 
-    /// When they connected it was not so: one of the two machines stood still, and their next hellos settle which.
-    @Test func aFrameThatIsTooFarAheadEndsTheConnection() async throws {
+    /// The clocks agreed when the peers connected, so one host must have been suspended. The next handshake determines which.
+    @Test func frameTooFarAheadClosesConnection() async throws {
         try await run { bench in
             let ahead = (ClusterClock.wallMilliseconds + Self.aheadMilliseconds) << 16
             let frame = SampleFrame.bytes(of: [.request(OwnedRequest(kind: .readClock))], hlc: ahead)
@@ -79,7 +79,7 @@ import WireSamples
 
     private static let id = PeerID(high: 0xF0, low: 1)
 
-    /// With a peer that is no newcomer.
+    /// Runs `body` with a transport that has been up for an hour.
     private func run(_ body: (TransportBench) async throws -> Void) async throws {
         let bench = try await TransportBench(clock: ClusterClock(ageMilliseconds: 3_600_000))
         do { try await body(bench) } catch {
@@ -89,7 +89,7 @@ import WireSamples
         await bench.stop()
     }
 
-    /// What is said to a peer that says this, until the connection ends.
+    /// Sends `script` from a raw peer, and returns the goodbyes received before the connection closes.
     private func goodbyes(to script: [UInt8], at port: UInt16) async throws -> [Goodbye] {
         try await RawPeer.blocking {
             let peer = try RawPeer(port: port)

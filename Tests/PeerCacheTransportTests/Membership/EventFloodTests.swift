@@ -5,7 +5,7 @@ import Testing
 import WireSamples
 
 @Suite(.timeLimit(.minutes(1))) struct EventFloodTests {
-    /// That others held this peer for dead must empty its store: many other events must not displace it.
+    /// A peer that was declared dead must clear its store, so a flood of other events must not displace `selfRefuted`.
     @Test func noEventIsLost() async throws {
         try await TransportBench.run { bench in
             let (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 1))

@@ -4,11 +4,11 @@ import PeerCacheTransport
 import Testing
 import WireSamples
 
-/// What the membership is told of dials and connections that end, on real sockets.
+/// Tests how failed dials and closed connections on real sockets are reported to the membership protocol.
 @Suite(.timeLimit(.minutes(2))) struct EvidenceTests {
     private let id = PeerID(high: 0xF0, low: 1)
 
-    /// A transport that dials the listener.
+    /// Runs `body` with a transport that dials the listener.
     private func dialling(_ listener: RawListener, _ body: (TransportBench) async throws -> Void) async throws {
         let seed = listener.address
         let bench = try await TransportBench {
@@ -29,8 +29,8 @@ import WireSamples
         return bench.evidence.first
     }
 
-    /// The kernel of a stopped process finishes the connection.
-    @Test func aDialThatIsAcceptedAndNotAnsweredTimesOut() async throws {
+    /// The kernel still accepts connections for a paused process.
+    @Test func acceptedButUnansweredDialTimesOut() async throws {
         let listener = try RawListener()
         try await dialling(listener) { bench in
             let evidence = try await firstEvidence(bench)
@@ -38,7 +38,7 @@ import WireSamples
         }
     }
 
-    @Test func aDialThatTheKernelDoesNotFinishTimesOut() async throws {
+    @Test func dialToFullBacklogTimesOut() async throws {
         let listener = try RawListener(backlog: 0)
         let occupant = try RawPeer(port: listener.address.port)
         try await dialling(listener) { bench in
@@ -48,7 +48,7 @@ import WireSamples
         withExtendedLifetime(occupant) {}
     }
 
-    @Test func aDialToAPortWithoutAListenerIsRefused() async throws {
+    @Test func dialToClosedPortIsRefused() async throws {
         let listener = try RawListener()
         listener.stop()
         try await dialling(listener) { bench in
@@ -57,7 +57,7 @@ import WireSamples
         }
     }
 
-    @Test(arguments: [true, false]) func aDialThatIsCutBeforeTheHandshakeIsOverIsRefused(byReset: Bool) async throws {
+    @Test(arguments: [true, false]) func dialClosedDuringHandshakeIsRefused(byReset: Bool) async throws {
         let listener = UncheckedBox(try RawListener())
         try await dialling(listener.value) { bench in
             async let serving: Void = RawPeer.blocking {
@@ -70,8 +70,8 @@ import WireSamples
         }
     }
 
-    /// The addresses of discovery have the application's port. Its answer may be shorter than that of a peer.
-    @Test(arguments: [0, 200]) func aWebServerIsCalledOne(bodyBytes: Int) async throws {
+    /// This happens if discovery returns the application's port. The HTTP response may be shorter than a handshake answer.
+    @Test(arguments: [0, 200]) func webServerIsReportedAsForeignHTTP(bodyBytes: Int) async throws {
         let listener = UncheckedBox(try RawListener())
         try await dialling(listener.value) { bench in
             async let serving: Void = RawPeer.blocking {
@@ -86,12 +86,12 @@ import WireSamples
         }
     }
 
-    @Test(arguments: [true, false]) func aConnectionThatEndsWithoutAWordIsABreak(byReset: Bool) async throws {
+    @Test(arguments: [true, false]) func closeWithoutGoodbyeIsReportedAsBroken(byReset: Bool) async throws {
         try await TransportBench.run { bench in
             var peer: RawPeer? = try await bench.peer(id).0
             if byReset { peer?.closeByReset() } else { peer?.closeBothWays() }
             peer = nil
-            // A write may meet the reset before a read does. Both count the same.
+            // A write may see the reset before a read does. The membership protocol treats both outcomes the same.
             #expect(
                 try await eventually { bench.evidence.contains(.closedByPeer(nil)) || byReset && bench.evidence.contains(.resetByPeer) },
                 "\(bench.evidence)")
@@ -99,7 +99,7 @@ import WireSamples
     }
 
     @Test(arguments: [Goodbye.idle, .duplicate, .replaced, .leaving, .protocolError])
-    func aGoodbyeIsNoBreak(goodbye: Goodbye) async throws {
+    func goodbyeIsReportedWithItsReason(goodbye: Goodbye) async throws {
         try await TransportBench.run { bench in
             let (peer, _) = try await bench.peer(id)
             #expect(peer.write(SampleFrame.bytes(of: [.goodbye(goodbye)])))
@@ -108,8 +108,8 @@ import WireSamples
         }
     }
 
-    /// Both dial: one of the two connections is closed, and nobody is suspected for it.
-    @Test func whatWeCloseOurselvesIsNoBreak() async throws {
+    /// Both peers dial, so one of the two connections is closed. That must not cause a suspicion.
+    @Test func closingDuplicateCausesNoSuspicion() async throws {
         let addresses = Recorder<PeerAddress>()
         let configure: (inout TransportConfiguration) -> Void = {
             $0.discovery = { addresses.all }

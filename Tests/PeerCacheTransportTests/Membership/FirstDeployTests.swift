@@ -3,9 +3,9 @@ import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 
-/// The first pods of a cluster start before DNS knows them, and caches of name servers go on saying so for a while.
+/// Tests a cluster's first pods, which start before DNS lists them while name servers keep serving cached negative responses.
 @Suite(.timeLimit(.minutes(1))) struct FirstDeployTests {
-    @Test func nobodyIsAloneBeforeTheNameCanBeKnown() async throws {
+    @Test func peersDoNotStartAloneBeforeDNSListsThem() async throws {
         let listed = Lock<[PeerAddress]>([])
         let answer: @Sendable () -> NameServer.Answer = {
             let peers = listed.withLock { $0 }
@@ -31,7 +31,7 @@ import Testing
                 bench.transport.solitude == nil && bench.transport.view?.members.count == 1
             }
             #expect(try await eventually { peers.allSatisfy { $0.transport.solitude == .unlisted } })
-            // A cached answer from the time when only the first was known.
+            // Simulate a cached response from when only the first peer was listed.
             listed.withLock { $0 = [peers[0].address] }
             var islands = 0
             #expect(
@@ -43,8 +43,8 @@ import Testing
             for bench in benches { await bench.stop() }
         }
     }
-    /// A developer starts one instance with `.dns("localhost", …)`. It is listed if it is found at one of the addresses, whatever it advertises.
-    @Test(arguments: [nil, "laptop.test"]) func oneOnItsOwnMachineIsAloneAtOnce(advertising host: String?) async throws {
+    /// A developer starts one instance with `.dns("localhost", …)`. It counts as listed once a dial reaches it, whatever it advertises.
+    @Test(arguments: [nil, "laptop.test"]) func singleLocalPeerStartsAloneImmediately(advertising host: String?) async throws {
         let port = Lock<UInt16?>(nil)
         let bench = try await TransportBench {
             $0.advertisedHost = host

@@ -4,9 +4,9 @@ import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 
-/// While no name server answers, IP addresses work.
+/// Checks that IP addresses can be dialled while the system's resolver is blocked.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct HeldResolverTests {
-    @Test func addressesNeedNoResolver() async throws {
+    @Test func ipAddressesBypassResolver() async throws {
         peercache_test_hold_resolver(true)
         defer { peercache_test_hold_resolver(false) }
         let first = try await TransportBench(PeerID(high: 1, low: 1)), listener = try RawListener()

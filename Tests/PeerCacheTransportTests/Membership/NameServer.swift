@@ -1,7 +1,7 @@
 import NIOCore
 import NIOPosix
 
-/// A DNS server on 127.0.0.1 that answers every question with the SRV records, or the error code, of the moment.
+/// A DNS server on 127.0.0.1 for tests. It responds to every query with the SRV records or the error code that a closure returns.
 final class NameServer: ChannelInboundHandler {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
     typealias Answer = (targets: [(port: UInt16, name: String)], code: UInt8)
@@ -10,7 +10,7 @@ final class NameServer: ChannelInboundHandler {
 
     private init(_ answer: @escaping @Sendable () -> Answer) { self.answer = answer }
 
-    /// Runs one for as long as `body` takes, which gets its port.
+    /// Runs a server for the duration of `body`, which receives its port.
     static func run<Result>(
         answering answer: @escaping @Sendable () -> Answer, _ body: (UInt16) async throws -> Result
     ) async throws -> Result {
@@ -33,7 +33,7 @@ final class NameServer: ChannelInboundHandler {
         var question = unwrapInboundIn(data)
         guard let id = question.data.readInteger(as: UInt16.self), question.data.readableBytes > 10 else { return }
         question.data.moveReaderIndex(forwardBy: 10)
-        // The name, type and class of the one question; what follows (EDNS) is dropped.
+        // Keep the name, type and class of the single question, and drop the EDNS data that follows.
         let bytes = Array(question.data.readableBytesView)
         var end = 0
         while end < bytes.count, bytes[end] != 0 { end += Int(bytes[end]) + 1 }

@@ -4,7 +4,7 @@ import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 
-/// SRV records, asked of a name server in this process.
+/// Tests SRV lookups against a name server in this process.
 @Suite struct ServiceRecordTests {
     private func asking<Result>(
         _ targets: [(port: UInt16, name: String)], code: UInt8 = 0, _ body: (UInt16) async throws -> Result
@@ -21,8 +21,8 @@ import Testing
         #expect(!found.contains { $0.port == 9 })
     }
 
-    /// A name server that does not answer for one name must not keep the others away.
-    @Test func aSlowNameDoesNotHideTheOthers() async throws {
+    /// A lookup that hangs for one name must not prevent the other names from being returned.
+    @Test func slowNameDoesNotHideOthers() async throws {
         let isOver = DispatchSemaphore(value: 0)
         defer { isOver.signal() }
         let targets = [(port: UInt16(1), name: "slow")] + (2...20).map { (port: UInt16($0), name: "quick") }
@@ -39,8 +39,8 @@ import Testing
         #expect(error?.found == (2...20).map { PeerAddress(host: "127.0.0.1", port: $0) })
     }
 
-    /// Discovery is asked again although the last time has no end, also when it cannot be cancelled.
-    @Test(arguments: [true, false]) func anAnswerOfDiscoveryThatDoesNotComeIsGivenUp(isCancellable: Bool) async throws {
+    /// Discovery is retried even if the previous call never returns and ignores cancellation.
+    @Test(arguments: [true, false]) func hangingDiscoveryTimesOutAndIsRetried(isCancellable: Bool) async throws {
         let asked = Lock(0), waiting = Lock<[CheckedContinuation<Void, Never>]>([])
         defer { for continuation in waiting.withLock({ $0 }) { continuation.resume() } }
         let bench = try await TransportBench {
@@ -57,7 +57,7 @@ import Testing
         await bench.stop()
     }
 
-    @Test func whatCannotBeFoundHasAReason() async throws {
+    @Test func resolutionErrorsReportTheirReason() async throws {
         let error = await #expect(throws: AddressResolutionError.self) {
             try await asking([], code: 3) { try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0) }
         }
@@ -75,8 +75,8 @@ import Testing
         #expect(refused?.isNameUnknown == false)
     }
 
-    /// One name that may exist is enough not to be sure that nobody is there.
-    @Test func namesAreUnknownOnlyIfAllAre() async throws {
+    /// If even one name may exist, other peers may exist too.
+    @Test func isNameUnknownOnlyIfAllNamesAreUnknown() async throws {
         func failure(_ failing: Set<String>) async -> AddressResolutionError? {
             await #expect(throws: AddressResolutionError.self) {
                 try await AddressResolver.addresses(of: ["a", "b"].map { PeerAddress(host: $0, port: 7600) }) { host, _ in

@@ -8,13 +8,13 @@ import Testing
 import WireSamples
 
 @Suite(.timeLimit(.minutes(1))) struct TransportStopTests {
-    /// However busy the loop of the membership is: a connection that ends before its members say that they left looks like a crash.
-    @Test func everybodyIsToldBeforeConnectionsClose() async throws {
+    /// This must hold even if the membership's event loop is busy, because a connection that closes before `left` looks like a crash.
+    @Test func stopAnnouncesLeftBeforeClosingConnections() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 4), id = PeerID(high: 0xF0, low: 1)
         let bench = try await TransportBench {
             $0.group = group
         } onEvent: { event in
-            // Only brings about the order in question.
+            // The delay only forces the ordering under test.
             if case .joined = event { usleep(500_000) }
         }
         let (peer, _) = try await bench.peer(id)
@@ -31,7 +31,7 @@ import WireSamples
         try await group.shutdownGracefully()
     }
 
-    @Test func eventLoopsThatWereShutDownAreNoticed() async throws {
+    @Test func stopReturnsAndStartThrowsAfterEventLoopShutdown() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
         let bench = try await TransportBench { $0.group = group }
         try await group.shutdownGracefully()

@@ -2,7 +2,7 @@ import PeerCacheTransport
 import Testing
 
 struct CertificateNamesTests {
-    @Test func aStarStandsForOneLabel() throws {
+    @Test func wildcardMatchesExactlyOneLabel() throws {
         let names = try CertificateNames(["cache.internal", "*.Peers.internal."])
         for name in ["cache.internal", "CACHE.internal.", "a.peers.internal", "B-2.PEERS.internal", "*.peers.internal"] {
             #expect(names.contains(name.utf8), "\(name)")
@@ -18,7 +18,7 @@ struct CertificateNamesTests {
     @Test(arguments: [
         "", "*", "*.", "a..b", "a.*.internal", "a*.internal", "**.internal", "a b", ".internal", String(repeating: "a", count: 254),
     ])
-    func whatIsNoNameIsRefused(name: String) { #expect(throws: SecurityConfigurationError.self) { try CertificateNames([name]) } }
+    func invalidNamesThrow(name: String) { #expect(throws: SecurityConfigurationError.self) { try CertificateNames([name]) } }
 
-    @Test func thereMustBeOne() { #expect(throws: SecurityConfigurationError.self) { try CertificateNames([]) } }
+    @Test func emptyListThrows() { #expect(throws: SecurityConfigurationError.self) { try CertificateNames([]) } }
 }

@@ -2,12 +2,12 @@ import Foundation
 import PeerCacheCore
 import PeerCacheTransport
 
-/// Certificates that a test makes itself, by the program openssl, in a folder that ends with this object.
+/// Generates test certificates with the `openssl` command, in a temporary directory that is deleted with this object.
 final class Certificates {
     struct Failed: Error { let command: [String] }
     static let isPossible = FileManager.default.isExecutableFile(atPath: program)
     private static let program = "/usr/bin/openssl"
-    /// One process at a time: of two that start at once, one can inherit what tells Foundation that the other has ended.
+    /// Serializes the processes. If two start at once, one can inherit the descriptor with which Foundation detects the other's exit.
     private static let turn = Lock(())
 
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
@@ -26,7 +26,7 @@ final class Certificates {
 
     deinit { try? FileManager.default.removeItem(at: folder) }
 
-    /// Another authority, whose certificate one of the roots has signed.
+    /// Creates an intermediate CA that is signed by one of the roots.
     func makeAuthority(_ name: String, root: String = "ours") throws {
         let (key, request) = (path("root-\(name).key"), path("root-\(name).csr"))
         let usages = ["-addext", "basicConstraints=critical,CA:TRUE", "-addext", "keyUsage=critical,keyCertSign"]
@@ -45,8 +45,8 @@ final class Certificates {
 
     func path(_ file: String) -> String { folder.appending(path: file).path }
 
-    /// A certificate for a peer. An existing one of that file is replaced.
-    /// - Parameter days: of validity; a negative number: it ended then.
+    /// Creates a peer certificate, replacing any existing one with the same file name.
+    /// - Parameter days: The validity period. A negative number creates a certificate that has already expired.
     func make(
         _ file: String, name: String = "a.peers.internal", root: String = "ours", trusting anchor: String = "ours", days: Int = 1,
         accepting names: [String] = ["*.peers.internal"]

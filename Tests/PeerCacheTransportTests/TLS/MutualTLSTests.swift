@@ -8,9 +8,9 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 
-/// Peers with certificates, on real sockets: Handshake.md, "TLS".
+/// Tests peers with certificates on real sockets (Handshake.md, "TLS").
 @Suite(.timeLimit(.minutes(2)), .enabled(if: Certificates.isPossible)) struct MutualTLSTests {
-    /// Of two connections between peers that of the lower id stays: the dialer's.
+    /// The dialer has the lower ID, so that its connection survives if both peers dial.
     private static let dialer = PeerID(high: 0xA0, low: 1), listener = PeerID(high: 0xB0, low: 2)
     private let certificates: Certificates
 
@@ -20,7 +20,7 @@ import Testing
         try MutualTLS(files, logger: Logger(label: "tls") { _ in SwiftLogNoOpLogHandler() }, lookingEvery: .milliseconds(20))
     }
 
-    /// Two transports, one of which dials the other through a relay.
+    /// Runs `body` with two transports, one of which dials the other through a relay.
     private func connect(
         _ configureDialer: (inout TransportConfiguration) -> Void, to configureListener: (inout TransportConfiguration) -> Void,
         _ body: (_ dialer: TransportBench, _ listener: TransportBench, Relay) async throws -> Void
@@ -38,7 +38,7 @@ import Testing
         try await relay.stop()
     }
 
-    /// A small call leaves from the thread of the caller where that is possible.
+    /// Sends a value. A small request would be written directly from the calling thread if that path were enabled.
     private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> PeerResponse? {
         let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000, isLarge = value.count > WireLimits.chunkBytes
         let answer = await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
@@ -52,7 +52,7 @@ import Testing
         return try? answer.get()
     }
 
-    @Test func nothingThatPeersSayCanBeRead() async throws {
+    @Test func allTrafficIsEncrypted() async throws {
         let one = try tls(certificates.make("one", name: "a.peers.internal")),
             other = try tls(certificates.make("other", name: "b.peers.internal"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, relay in
@@ -71,21 +71,21 @@ import Testing
         }
     }
 
-    /// To the membership it is a killed process, not a silent one.
-    @Test func aConnectionThatEndsWithoutAGoodbyeIsClosed() async throws {
+    /// The membership protocol must see a killed process, not an unresponsive one.
+    @Test func closeWithoutGoodbyeIsReportedAsClosed() async throws {
         let one = try tls(certificates.make("one")), other = try tls(certificates.make("other"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, relay in
             _ = try await (dialer.connection(to: Self.listener), listener.connection(to: Self.dialer))
             relay.cut()
             for bench in [dialer, listener] {
-                // A reset, if something was on its way.
+                // The close appears as a reset if data was in flight.
                 let hasEnded = try await eventually { bench.evidence.contains(.closedByPeer(nil)) || bench.evidence.contains(.resetByPeer) }
                 #expect(hasEnded, "\(bench.evidence)")
             }
         }
     }
 
-    // MARK: Who is refused
+    // MARK: Rejected peers
 
     enum Stranger: CaseIterable, Sendable { case wrongName, wrongRoot, expired, withoutTLS, withSecret }
 
@@ -101,7 +101,7 @@ import Testing
         return { $0.tls = tls }
     }
 
-    @Test(arguments: Stranger.allCases, [true, false]) func strangersStayOutAndAreTold(stranger: Stranger, dials: Bool) async throws {
+    @Test(arguments: Stranger.allCases, [true, false]) func foreignPeersGetRejectionReason(stranger: Stranger, dials: Bool) async throws {
         let ours = try tls(certificates.make("ours")), theirs = try configuration(of: stranger)
         let reason: ForeignReason = stranger == .withoutTLS || stranger == .withSecret ? .encryption : .certificate
         try await connect({ if dials { theirs(&$0) } else { $0.tls = ours } }, to: { if dials { $0.tls = ours } else { theirs(&$0) } }) {
@@ -112,15 +112,15 @@ import Testing
         }
     }
 
-    /// As cert-manager's `ca.crt` can be: who signs for peers, without the root that has signed for it.
-    @Test func anAuthorityThatIsNoRootCanBeTrusted() async throws {
+    /// Like cert-manager's `ca.crt`, the roots file contains only the intermediate CA that signs peer certificates.
+    @Test func intermediateCACanBeTrustAnchor() async throws {
         try certificates.makeAuthority("peers")
         let one = try tls(certificates.make("one", root: "peers", trusting: "peers")),
             other = try tls(certificates.make("other", root: "peers", trusting: "peers"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, _ in
             _ = try await (dialer.connection(to: Self.listener), listener.connection(to: Self.dialer))
         }
-        // The root itself is not, nor is a peer that signs for others.
+        // Certificates that were signed by the root itself or by a sibling CA are not trusted.
         try certificates.makeAuthority("sibling")
         for root in ["ours", "sibling"] {
             let stranger = try tls(certificates.make("stranger", root: root, trusting: "peers"))
@@ -138,7 +138,7 @@ import Testing
         let ours = try tls(certificates.make("ours")), files = try certificates.make("renewed", days: -1), renewed = try tls(files)
         try await connect({ $0.tls = renewed }, to: { $0.tls = ours }) { dialer, _, _ in
             #expect(try await eventually { dialer.evidence.contains(.foreign(.certificate)) })
-            // The key comes later than the certificate: for a while the two do not fit.
+            // The key is replaced after the certificate, so the two do not match for a while.
             let next = try certificates.make("next")
             for (old, new) in [(files.certificate, next.certificate), (files.key, next.key)] {
                 try Data(contentsOf: URL(fileURLWithPath: new)).write(to: URL(fileURLWithPath: old), options: .atomic)
@@ -162,7 +162,7 @@ import Testing
         }
     }
 
-    @Test func filesThatCannotBeAreNamed() throws {
+    @Test func errorsNameTheInvalidFile() throws {
         let good = try certificates.make("good"), other = try certificates.make("other"), empty = certificates.path("empty")
         try Data().write(to: URL(fileURLWithPath: empty))
         func expect(_ file: String, _ change: (inout CertificateFiles) -> Void) {

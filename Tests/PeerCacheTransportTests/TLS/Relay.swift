@@ -2,7 +2,7 @@ import NIOCore
 import NIOPosix
 import PeerCacheCore
 
-/// Stands between two peers, and keeps a copy of all that they send.
+/// A TCP proxy between two peers that records all their traffic.
 final class Relay: Sendable {
     private final class State: Sendable {
         let recorded = Lock<[UInt8]>([])
@@ -13,7 +13,7 @@ final class Relay: Sendable {
     var address: PeerAddress { PeerAddress(host: "127.0.0.1", port: UInt16(listener.localAddress?.port ?? 0)) }
     var recorded: [UInt8] { state.recorded.withLock { $0 } }
 
-    /// - Parameter port: of the peer that is reached through this one.
+    /// - Parameter port: The port of the peer to forward connections to.
     init(to port: UInt16) async throws {
         let state = State(), peer = try SocketAddress(ipAddress: "127.0.0.1", port: Int(port))
         self.state = state
@@ -28,7 +28,7 @@ final class Relay: Sendable {
             .bind(host: "127.0.0.1", port: 0).get()
     }
 
-    /// Ends all connections as the kernel does for a killed process.
+    /// Closes all connections, as the kernel does for a killed process.
     func cut() {
         for channel in state.channels.withLock({ $0 }) { channel.close(promise: nil) }
     }
