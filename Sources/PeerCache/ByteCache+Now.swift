@@ -1,10 +1,10 @@
 package import PeerCacheEngine
 
-/// What this peer can do with keys that it owns, at once: for callers on event loops, to whom a task would cost more than the work. Fast caches
-/// only. Writes also need that no other peer holds the key, as they would wait for it, and no tier.
+/// Synchronous operations on keys that this peer owns, for callers on event loops, where a task would cost more than the operation. They
+/// require a primary-backup cache. Writes also require that the key has no other replica to wait for, and that there is no tier.
 extension ByteCache {
-    /// Calls `body` with the value of a key. False: the key has none. Nil: only ``get(_:)`` can tell.
-    /// - Parameter body: may run under the store's lock, and must not use the cache.
+    /// Calls `body` with a key's value and returns true. Returns false if there is no value, and nil if the caller must use ``get(_:)``.
+    /// - Parameter body: Receives the value. It may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let core = fastNow(key), !core.updateQueue.blocksRead(of: key) else { return nil }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
@@ -29,12 +29,12 @@ extension ByteCache {
         return isHeld
     }
 
-    /// Stores a value. False: nothing happened, and ``set(_:_:ttl:)`` is needed.
+    /// Stores a value. Returns false if nothing was changed and the caller must use ``set(_:_:ttl:)``.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let core = fastNow(key), core.backingStore == nil, value.readableBytes <= core.cluster.valueBytesMax else { return false }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
         guard core.owner.otherHolders(key.hash).isEmpty else { return false }
-        // If another peer has come to hold the key at this moment, it gets the value, and nobody waits for that.
+        // If another peer has just become a replica, the value is still replicated to it, but this call does not wait for that.
         switch core.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: life(ttl), isFill: false)), to: key).step {
         case .copy, .superseded: break
         default: return false
@@ -46,17 +46,17 @@ extension ByteCache {
 
     private static let bytesNowMax = 16 << 10
 
-    /// Changes a key. Nil: nothing happened, and ``change(_:_:)`` is needed.
+    /// Updates a key atomically. Returns nil if nothing was changed and the caller must use ``change(_:_:)``.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Held?) -> (Change, R)) throws -> R? {
         guard let core = fastNow(key), core.backingStore == nil else { return nil }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key), owner = core.owner
-        // Other threads may change it at the same time, again and again. Who was overtaken has the first turn.
+        // Other threads can win the race repeatedly, so retries are limited. Updates that are already queued for the key have priority.
         for _ in 0..<8 where core.updateQueue.isFree(key.bytes) {
             let guardStamp = core.guardStamp(key)
-            // All that was stored in its slot has to be here.
+            // The key's slot must have been transferred to this peer completely.
             guard core.replicator.isServing(key.hash), owner.otherHolders(key.hash).isEmpty else { return nil }
             let found = core.held(key)
-            // What `decide` does with a long value would hold up the event loop.
+            // Running `decide` on a large value would block the event loop.
             if let found, found.bytes.readableBytes > Self.bytesNowMax { return nil }
             let (change, result) = decide(found.map(Held.init)), content: Content
             switch change {
@@ -81,7 +81,7 @@ extension ByteCache {
         return nil
     }
 
-    /// Nil: the peer does not take part in its cluster, the key is too long, or the cache is a strict one or has versions.
+    /// Returns the cache, or nil if the fast path does not apply, as with a stopped peer, an oversized key, or a strict or versioned cache.
     private func fastNow(_ key: [UInt8]) -> UntypedCache? {
         let core = core
         guard core.failure == nil, core.votes == nil, !core.types.isVersioned, core.cluster.life.isRunning, core.pendingRemovals.isIdle,

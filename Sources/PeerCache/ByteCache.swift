@@ -1,36 +1,35 @@
 package import PeerCacheEngine
 
-/// A cache whose keys and values are bytes, for what stands beside the typed API: a protocol of another kind, or a tool.
+/// An untyped cache of byte keys and byte values, for protocol adapters and tools that cannot use the typed API.
 ///
-/// It has the entries of the typed caches of its name, here and on other peers, as their key types and codecs write them: text as UTF-8, JSON as
-/// JSON. Whoever registers it with types later gives it their options and their loader. Caches with versions of their source
-/// (`ValueCodec.versioned(by:)`) are refused with `.incompatibleCache`, as their values begin with the version.
+/// It shares its entries with the typed caches of the same name on all peers, and sees them as their key types and codecs encode them (for
+/// example as UTF-8 or JSON). If the name is later registered with types, that registration's options and loader apply. Caches with source
+/// versions (`ValueCodec.versioned(by:)`) throw `.incompatibleCache`, because their values are prefixed with the version.
 ///
-/// Errors are those of ``Cache``.
+/// Operations throw the same errors as those of ``Cache``.
 package struct ByteCache: Sendable {
-    /// A value as it is held.
+    /// A cached value and its metadata.
     package struct Held: Sendable, Hashable {
         package var value: ByteBuffer
-        /// What is left of its life; nil: it does not expire.
+        /// The remaining time to live, or nil if the value does not expire.
         package var ttl: Duration?
-        /// Every write of the key gives it another one.
+        /// The stamp, which changes with every write to the key.
         package var stamp: Stamp
-        /// Only ``ByteCache/change(_:_:)`` and locks are sure to report the tags.
+        /// The value's tags. Only ``ByteCache/change(_:_:)`` and key locks are guaranteed to report them.
         package var tags = ValueTags.empty
 
         package init(value: ByteBuffer, ttl: Duration?, stamp: Stamp = .zero) { (self.value, self.ttl, self.stamp) = (value, ttl, stamp) }
     }
 
-    /// What becomes of a key.
+    /// The change that an atomic update makes to a key.
     package enum Change: Sendable {
         case keep, remove
-        /// - Parameter ttl: nil: that of the handle's options.
+        /// Stores a value. If `ttl` is nil, the handle's default applies.
         case store(ByteBuffer, ttl: Duration?, tags: ValueTags = .empty)
-        /// Another value that ends when the held one would have. Where nothing is held: it does not expire.
+        /// Replaces the value and keeps its expiry. If the key has no value, the new one does not expire.
         case replace(ByteBuffer)
 
-        /// The write that carries out this change.
-        /// - Parameter defaultTTL: the time to live of a value that is stored without one.
+        /// Returns the write that applies this change. `defaultTTL` is used for a value that is stored without a time to live.
         func resolved(exists: Bool, defaultTTL: Duration? = nil) -> PeerCacheRPC.Change {
             switch self {
             case .keep: .keep
@@ -45,11 +44,11 @@ package struct ByteCache: Sendable {
     private let first: UntypedCache
     /// The time to live of values that are stored without one.
     package var defaultTTL: Duration?
-    /// Another one when the name has been registered with types since.
+    /// The underlying cache. It is looked up on every use, because a typed registration of the same name replaces it.
     var core: UntypedCache { caches[first.name] ?? first }
 
-    /// - Parameter options: `ttl` is that of values that are stored without one; the others are without effect when the cache is registered already.
-    ///   No near copies are kept.
+    /// Creates a handle that does not use the near cache. `options.ttl` becomes the handle's default time to live. The other options are
+    /// ignored if the cache is already registered.
     package init(_ peer: CachePeer, _ name: String, options: CacheOptions = .init()) {
         var options = options
         options.nearFor = .zero
@@ -66,7 +65,7 @@ package struct ByteCache: Sendable {
     /// The number of reads in this process that returned a miss because the key's owner did not answer.
     package var unansweredReads: Int { core.unansweredReads.load(ordering: .relaxed) }
 
-    /// The value of a key. Loads it if its owner has a loader.
+    /// Returns the value of a key, and loads it if the key's owner has a loader.
     package func get(_ key: [UInt8]) async throws -> Held? {
         try await measured(.get) { core in
             let deadline = try await core.prepare(key)
@@ -75,7 +74,7 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// The values of many keys, in their order; nil: it has none. One request for each owner and 1,024 keys.
+    /// Returns the values in the order of `keys`, with nil for a miss. Sends one request per owner and 1,024 keys.
     package func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await measured(.getMany) { core in
             let deadline = core.readDeadline(keyCount: keys.count)
@@ -104,7 +103,7 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// Some keys, and where to go on; nil: at the end. As ``Cache/keys(from:)``.
+    /// Returns a page of keys and the next cursor, which is nil after the last page. See ``Cache/keys(from:)``.
     package func keys(from cursor: Int = 0) async throws -> (keys: [[UInt8]], next: Int?) {
         let core = core
         do {
@@ -112,7 +111,7 @@ package struct ByteCache: Sendable {
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
-    /// Whether a member of the cluster runs a version that knows secret keys only as they are, not under hashes. Waits until this peer takes part.
+    /// Returns whether any member runs a version that stores secret keys unhashed. Waits until this peer has joined the cluster.
     package func meetsPlainKeys() async throws -> Bool {
         _ = try await PeerCacheError.converting { try await core.prepare() }
         let members = first.cluster.routing.view?.members ?? []
@@ -121,11 +120,10 @@ package struct ByteCache: Sendable {
 
     // MARK: Writing
 
-    /// For a value that is stored with this one, or without any.
+    /// Returns `ttl`, or the handle's default if it is nil.
     func life(_ ttl: Duration?) -> Duration? { ttl ?? defaultTTL }
 
-    /// Stores a value.
-    /// - Parameter ttl: nil: that of this handle's options.
+    /// Stores a value. If `ttl` is nil, the handle's default applies.
     package func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty) async throws {
         try await measured(.set) { core in
             let deadline = try await core.prepare(key)
@@ -133,7 +131,7 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// Stores values under their keys: one request for each owner. Of several values for one key the last one counts.
+    /// Stores several values with one request per owner. If a key occurs more than once, its last value wins.
     package func setMany(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async throws {
         try await measured(.set) { core in
             let start = ClusterClock.monotonicNanoseconds
@@ -146,8 +144,8 @@ package struct ByteCache: Sendable {
         }
     }
 
-    /// As ``setMany(_:ttl:)``, and a value that cannot be stored leaves the others. The keys differ.
-    /// - Returns: why a value is not stored, in their order.
+    /// Stores values like ``setMany(_:ttl:)``, but one failed write does not affect the others. The keys must be distinct.
+    /// - Returns: The error for each value, in order, or nil if the value was stored.
     package func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
         do {
             return try await measured(.set) { core in
@@ -159,8 +157,8 @@ package struct ByteCache: Sendable {
         } catch { return values.map { _ in error } }
     }
 
-    /// Changes a key at its owner, without loading, and so that no other write comes between. Fast caches only.
-    /// - Parameter decide: gets what is held, and says what becomes of it and what to return. Runs again if another write came first.
+    /// Updates a key atomically at its owner, without loading it. Strict caches do not support this.
+    /// - Parameter decide: Maps the cached value to a change and a result. It runs again if another write intervenes.
     package func change<R: Sendable>(_ key: [UInt8], _ decide: (Held?) throws -> (Change, R)) async throws -> R {
         let core = core
         try refuseVersions(of: core)

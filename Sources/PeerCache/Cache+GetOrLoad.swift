@@ -1,24 +1,23 @@
 internal import PeerCacheEngine
 
 extension Cache {
-    /// As ``get(_:)`` with this loader in place of the cache's: use it where the loader needs what only the caller has.
+    /// Returns the value of a key like ``get(_:)``, but calls `load` on a miss instead of the cache's loader.
     ///
-    /// `load` runs in this process, on the caller's actor, and never after this call has returned. Only one loader runs for a key in the
-    /// whole cluster; other callers get its result. If the caller whose closure runs is cancelled or dies, the closure of another caller
-    /// runs. If a closure takes longer than half of ``CacheOptions/loadTimeout``, a second one begins beside it. A write or removal that
-    /// comes meanwhile wins.
+    /// Use this if loading needs something that only the caller has. `load` runs in the caller's task, with its actor and task-local
+    /// values, and never after this call has returned. Cache reads inside it bypass the near cache.
     ///
-    /// Unlike a cache's loader, `load` runs in the caller's task and sees its task-local values. Cache reads inside it bypass the near
-    /// cache. If it returns nil after its task was cancelled, other callers do not get that result.
+    /// Only one load per key runs in the cluster, and concurrent callers share its result. If the loading caller is cancelled or dies,
+    /// another caller's closure takes over. If a closure runs for more than half of ``CacheOptions/loadTimeout``, a second one starts in
+    /// parallel. A concurrent write or removal wins over the load. If `load` returns nil in a cancelled task, that result is not shared.
     ///
-    /// - Throws: the error of `load`, if it ran for this call and no expired value can be returned instead; otherwise as ``get(_:)``.
+    /// - Throws: The error of `load`, if it ran for this call and no expired value can be served instead, or the errors of ``get(_:)``.
     @inlinable
     public func getOrLoad(_ key: Key, load: () async throws -> Value?) async throws -> Value? {
         try await getOrLoad(key) { _ in Loaded(try await load()) }
     }
 
-    /// As the other `getOrLoad`. `load` gets the old value, or nil if there is none. It returns a ``Loaded``, which also says how long and
-    /// whether to store the new value.
+    /// Returns the value of a key, and loads it on a miss with a closure that controls what is stored. `load` receives the old value, or
+    /// nil if there is none, and returns a ``Loaded`` that says whether and for how long to store the new one.
     @inlinable
     public func getOrLoad(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         if let value = nearValue(key) { return value }
@@ -44,7 +43,7 @@ extension Cache {
             case .found(nil): return nil
             case .found(let found?):
                 if let value = value(of: found, key, token: token) { return value }
-                // Stored bytes that cannot be decoded are a miss: drop them, load again.
+                // Treat a value that cannot be decoded as a miss: remove it and load it again.
                 if attempt == 0 { _ = try await core.consistency.write(.tombstone(), to: key) }
             }
         }

@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// Removals that cannot fail: for what has changed in the data source.
+/// Removals that never throw, for values that have changed in the data source.
 extension Cache {
     /// Removes the value of a key that has changed in the data source. Call it after the commit:
     ///
@@ -9,19 +9,19 @@ extension Cache {
     /// await users.invalidate(user.id)
     /// ```
     ///
-    /// Waits for the key's owner as ``remove(_:)`` does. If the owner does not confirm within the request timeout, for example because its
-    /// machine was lost, this peer remembers the key and repeats the removal until the owner or its successor has confirmed it. After this
-    /// call has returned, no read of this process returns the old value, even if the task was cancelled. Other processes may return it until
-    /// the removal is confirmed. If this process ends before that, the old value can stay until its ttl.
+    /// This method waits for the key's owner, like ``remove(_:)``. If the owner does not acknowledge within the request timeout, for
+    /// example because its machine has failed, this peer retries in the background until the owner or its successor does. Once the call
+    /// returns, this process never reads the old value, even if the task was cancelled. Other processes can read it until the removal is
+    /// acknowledged. If this process exits first, the old value can remain until it expires.
     ///
-    /// A repeated removal may also remove a newer value, so use ``remove(_:)`` for values that only the cache has. The remembered keys take
-    /// at most a sixteenth of `memory`; if they need more, the affected caches are emptied on all peers.
+    /// A retry can also remove a newer value, so use ``remove(_:)`` for cache-only values. Pending invalidations use at most a sixteenth of
+    /// `memory`. If they need more, the affected caches are emptied on all peers.
     public func invalidate(_ key: Key) async {
         let bytes = key.keyBytes
         try? await core.invalidateWithLinkedCaches { await $0.invalidate(bytes) }
     }
 
-    /// As ``invalidate(_:)-7ybs5`` for several keys, 64 at a time.
+    /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-7ybs5``.
     public func invalidate(_ keys: [Key]) async {
         let deadline = core.cluster.removalDeadline, keys = keys.map(\.keyBytes)
         // A removal that fails is queued, so nothing is thrown.

@@ -1,8 +1,8 @@
 internal import PeerCacheEngine
 
 extension Cache {
-    /// One page of the keys that have values, and the cursor of the next page. For tools and clean-ups: it looks at everything that the
-    /// peers hold.
+    /// Returns one page of the cache's keys and the cursor for the next page. This scans everything that the peers store, so use it only
+    /// for tools and cleanup jobs.
     ///
     /// ```swift
     /// var cursor: Int? = 0
@@ -13,17 +13,17 @@ extension Cache {
     /// }
     /// ```
     ///
-    /// If a key is held from the first call to the last, it is listed at least once, even while peers join and leave. If it is added,
-    /// removed or evicted meanwhile, it may be missing. If a cursor is used again, a key can be listed twice.
+    /// A key that is cached throughout the scan is listed at least once, even while peers join and leave. A key that is added, removed or
+    /// evicted during the scan may be omitted. Reusing a cursor can list a key twice.
     ///
-    /// A page costs one request to every member, or a few while keys are handed over. In strict caches, a key that some of its voters lack
-    /// costs a further request to its voters. A page has some hundred to some thousand keys. If the cache has few keys beside those of
-    /// other caches, a page before the last can be empty.
+    /// Each page costs one request to every member, or a few during a handoff. In a strict cache, a key that is missing on some of its
+    /// voters costs an extra request to them. A page holds a few hundred to a few thousand keys. If the cache is small compared with the
+    /// other caches, a page can be empty even though more pages follow.
     ///
-    /// - Parameter cursor: 0, or the `next` of an earlier page, of any peer.
-    /// - Returns: the keys in no order; `next` is nil at the end.
-    /// - Throws: `.peerUnreachable` when a member does not answer within the request timeout, `.quorumUnavailable`, `.incompatibleCache`
-    ///   while a member runs an earlier version of PeerCache that cannot list keys, `.overloaded`, `.notRunning`, `.shuttingDown`;
+    /// - Parameter cursor: 0 to start a scan, or the `next` value of an earlier page, which may come from any peer.
+    /// - Returns: The keys in no particular order, and the next cursor, which is nil after the last page.
+    /// - Throws: `.peerUnreachable` if a member does not respond within the request timeout, and `.incompatibleCache` if a member runs a
+    ///   PeerCache version that cannot list keys. Also `.quorumUnavailable`, `.overloaded`, `.notRunning`, `.shuttingDown` and
     ///   `CancellationError`.
     public func keys(from cursor: Int = 0) async throws -> (keys: [Key], next: Int?) {
         do {

@@ -2,18 +2,18 @@ public import PeerCacheEngine
 internal import NIOCore
 
 extension Cache {
-    /// The values of those keys that have one. Equal keys are asked for once. One request per owner and 1,024 keys.
+    /// Returns the values of several keys, omitting keys without a value. Sends one request per owner and 1,024 distinct keys.
     ///
-    /// Each owner, this peer included, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. The call goes on as long as
+    /// Each owner, including this peer, loads its missing keys 64 at a time, or 1,024 with a `batch:` loader. The call continues as long as
     /// loads keep finishing. In a primary-backup cache without a loader, retries end after one `requestTimeout` for every 1,024 keys.
     ///
-    /// Values of type `ByteBuffer` may share the memory of one answer, some 200 KiB at most: copy one that is to be kept for long.
+    /// `ByteBuffer` values may share the storage of one response, up to about 200 KiB. Copy any value that you keep for a long time.
     ///
-    /// - Throws: as ``get(_:)``; the first error, after all reads have ended. `.ambiguousKeys` if two strings are equal in Swift but differ
-    ///   in their bytes, and one of them has a value: the dictionary would return it for both.
+    /// - Throws: The first error, after all reads have finished (see ``get(_:)``). Throws `.ambiguousKeys` if two strings are equal in
+    ///   Swift but differ in their bytes and one of them has a value, because the dictionary would return that value for both.
     @inlinable
     public func getMany(_ keys: some Sequence<Key>) async throws -> [Key: Value] {
-        // Inlinable, as what is generic here costs some hundred nanoseconds for each key unless it is specialised in the caller's module.
+        // This is inlinable because unspecialized generic code costs a few hundred nanoseconds per key.
         var values: [Key: Value] = [:]
         var asked: [Key] = []
         let count = min(keys.underestimatedCount, Self.reservedMax)
@@ -24,7 +24,7 @@ extension Cache {
                 try put(value, for: key, into: &values)
             } else {
                 key.withKeyBytes { _ = list.insert($0) }
-                // None if there was an equal one; more than one if a key type of the user hands out its bytes twice, and differently.
+                // A duplicate key adds nothing. A custom key type that calls the closure twice with different bytes adds two entries.
                 while asked.count < list.count { asked.append(key) }
             }
         }
@@ -48,22 +48,22 @@ extension Cache {
         return values
     }
 
-    /// Keys for which memory is reserved before they are seen: a sequence can repeat one a billion times.
+    /// The most keys to reserve capacity for in advance, because a sequence could repeat one key a billion times.
     @usableFromInline
     static var reservedMax: Int { 4096 }
 
     @usableFromInline
     func keyList(count: Int) -> KeyList { KeyList(count: count, core.secret) }
 
-    /// Monotonic, in nanoseconds.
+    /// The monotonic time, in nanoseconds.
     @usableFromInline
     static var clock: Int64 { ClusterClock.monotonicNanoseconds }
 
-    /// For metrics: without reads that near copies answered alone.
+    /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
     func hasReadMany(since began: Int64) { core.metrics.operations.record(.getMany, since: began) }
 
-    /// - Returns: The answers, and the deadline of the call.
+    /// Reads the keys in bulk, and returns the result for each key and the deadline of the call.
     @usableFromInline
     func findMany(_ keys: KeyList) async throws -> (answers: [ManyAnswer], deadline: Int64) {
         do {
@@ -73,7 +73,7 @@ extension Cache {
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
-    /// Decodes what was found and keeps a near copy.
+    /// Decodes a value and adds it to the near cache.
     @usableFromInline
     func value(of found: ManyFound) -> Value? { value(of: found.found, found.key, token: found.token) }
 
@@ -90,7 +90,7 @@ extension Cache {
 }
 
 extension Cache {
-    /// Looks once where no equal key has a value.
+    /// Adds a value to the result. Unless an equal key is already present, this takes a single lookup.
     @inlinable
     func put(_ value: Value, for key: Key, into values: inout [Key: Value]) throws {
         guard let first = values.updateValue(value, forKey: key) else { return }
@@ -98,7 +98,7 @@ extension Cache {
         try checkHolder(of: key, in: values)
     }
 
-    /// What a dictionary has under a key must be of that key.
+    /// Throws if `values` contains a key that is equal to `key` but has different bytes.
     @inlinable
     func checkHolder(of key: Key, in values: [Key: Value]) throws {
         guard let index = values.index(forKey: key), values[index].key.keyBytes != key.keyBytes else { return }
@@ -116,10 +116,10 @@ extension Cache {
 }
 
 extension Cache {
-    /// Stores many values. If nothing but the owner has to confirm a write, this takes one request for each owner and 1,024 keys. Otherwise
-    /// each value is written as by ``set(_:_:ttl:)``, 64 at a time.
+    /// Stores several values. If only the owner has to acknowledge a write, this sends one request per owner and 1,024 keys. Otherwise the
+    /// values are written like ``set(_:_:ttl:)``, 64 at a time.
     ///
-    /// - Throws: as ``set(_:_:ttl:)``: the first error. The others may have been stored.
+    /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.set, since: began) }
@@ -134,7 +134,7 @@ extension Cache {
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
-    /// Removes many keys, as ``remove(_:)``; requests and errors are those of ``setMany(_:ttl:)``.
+    /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
     public func removeMany(_ keys: some Sequence<Key>) async throws {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.remove, since: began) }

@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 
 extension Cache {
-    /// Changes the value of a key at its owner, so that no other write comes between reading and writing it. Loads nothing.
+    /// Updates the value of a key atomically, so that no other write occurs between the read and the write. No loader runs.
     ///
     /// ```swift
     /// let count = try await counters.update("visits") { value in value = (value ?? 0) + 1; return value }       // a counter
@@ -9,21 +9,20 @@ extension Cache {
     /// let last = try await jobs.update(id) { value in defer { value = nil }; return value }                     // get and remove
     /// ```
     ///
-    /// If another peer owns the key, this takes two requests, and two more each time that another write comes first. It works in fast
-    /// caches only. No update is lost while the owner lives or hands its keys over. If the owner crashes, the last updates can be lost;
-    /// with 3 copies and ``CacheOptions/ackedBy`` 2, only two crashes can lose them.
+    /// If another peer owns the key, this takes two requests, plus two for each conflict with another write. Strict caches do not support
+    /// updates. No update is lost while the owner is running or during a handoff. If the owner crashes, the most recent updates can be
+    /// lost. With 3 copies and ``CacheOptions/ackedBy`` set to 2, that takes two crashes.
     ///
     /// - Parameters:
-    ///   - key: whose value to change.
-    ///   - ttl: time to live from now on. If it is nil, a changed value expires when the old one would have, and a new value gets the
-    ///     cache's ttl. The value keeps its tags in any case.
-    ///   - change: gets the fresh value, nil if there is none, and leaves the new one, or nil to remove it. May run several times; the last
-    ///     run counts. Must be quick, as others write meanwhile. If it throws, the value stays as it was, and the caller gets the error.
-    /// - Returns: what `change` returned.
-    /// - Throws: as ``set(_:_:ttl:)``, but an unconfirmed change is not sent again: after `.indeterminate` it may have taken effect, once.
-    ///   `.invalidConfiguration` in strict caches, and for a removal in caches with versions of their source; `.overloaded` if other writes
-    ///   kept coming first for the whole request timeout; `.incompatibleCache` while the owner runs an earlier version of PeerCache that
-    ///   lacks `update`.
+    ///   - key: The key to update.
+    ///   - ttl: The new time to live. If nil, an existing value keeps its expiry and a new one gets the cache's `ttl`. Tags are kept.
+    ///   - change: Modifies the fresh value, which is nil if there is none. Assign nil to remove the key. The closure may run several
+    ///     times, and only the last run takes effect. Keep it short, because other writes continue meanwhile. If it throws, the value is
+    ///     unchanged and the error is rethrown.
+    /// - Returns: The result of `change`.
+    /// - Throws: The errors of ``set(_:_:ttl:)``. An unacknowledged update is not retried, so after `.indeterminate` it has been applied at
+    ///   most once. Throws `.invalidConfiguration` in a strict cache, or for a removal in a cache with source versions; `.overloaded` if
+    ///   conflicts persist for the whole request timeout; and `.incompatibleCache` if the owner runs a PeerCache version without `update`.
     public func update<Result>(
         _ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result
     ) async throws -> Result {
@@ -42,17 +41,16 @@ extension Cache {
         }
     }
 
-    /// Returns the fresh value of a key, and lets it live for `ttl` from now on. Use it in place of `get` to keep sessions alive as long as
-    /// they are used. Loads nothing.
+    /// Returns the fresh value of a key and resets its time to live. Use it instead of `get` to keep active sessions alive. No loader runs.
     ///
-    /// If another peer owns the key, this takes one request. A second request writes the value again, but only if its remaining life is
+    /// If another peer owns the key, this takes one request. A second request rewrites the value only if its remaining time to live is
     /// longer than `ttl`, or at most seven eighths of `ttl`.
     ///
     /// - Parameters:
-    ///   - key: whose value to read.
-    ///   - ttl: nil: the cache's. Zero: the value has expired from now on.
-    /// - Returns: nil if there is no fresh value.
-    /// - Throws: as ``update(_:ttl:_:)``.
+    ///   - key: The key to read.
+    ///   - ttl: The new time to live, or nil to use the cache's `ttl`. Zero expires the value immediately.
+    /// - Returns: The value, or nil if there is no fresh value.
+    /// - Throws: The errors of ``update(_:ttl:_:)``.
     @discardableResult
     public func touch(_ key: Key, ttl: Duration? = nil) async throws -> Value? {
         let life = ttl ?? core.options.ttl

@@ -1,10 +1,10 @@
 public import PeerCacheEngine
 
-/// A named, typed group of keys, spread over the peers of the cluster. Made by `cache(_:key:value:)` of ``CachePeer``;
-/// cheap to copy and safe to use from everywhere.
+/// A named, typed cache whose entries are distributed over the peers of a cluster.
 ///
-/// The read path: a near copy in this process; else the key's owner, which is this peer or one request away; else, on the owner, the loader,
-/// once for everybody who waits.
+/// Create one with `cache(_:key:value:)` on ``CachePeer``. The handle is cheap to copy and safe to use from any task. A read tries this
+/// process's near cache first, then the key's owner, which is at most one request away. On a miss, the owner runs the loader once for all
+/// waiting callers.
 public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     let core: UntypedCache
     @usableFromInline let codec: ValueCodec<Value>
@@ -21,42 +21,40 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     // MARK: Reading
 
-    /// The value of a key, or nil when it has none: the loader returned nil, or there is no loader and nothing is held.
+    /// Returns the value of a key and loads it on a miss. Returns nil if the loader returns nil, or on a miss in a cache without a loader.
     ///
-    /// A near hit neither suspends nor allocates nor decodes. Otherwise one request to the key's owner at most; a miss there runs the
-    /// loader once for all peers that wait. If the owner does not answer, another holder does. If no holder answers, the loader runs here,
-    /// and its value is returned but not stored.
+    /// A near-cache hit does not suspend, allocate or decode. Any other read takes at most one request to the key's owner, which runs the
+    /// loader once for all waiting peers. If the owner does not respond, another replica serves the read. If no replica responds, the
+    /// loader runs locally, and its value is returned but not stored.
     ///
-    /// - Throws: the loader's own error when it ran in this process, `.loadFailed` with its description when it ran on another peer;
-    ///   `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.encodingFailed` (of what the loader brought), `.incompatibleCache`,
-    ///   `.invalidConfiguration`, `.peerUnreachable`, `.shuttingDown`; `.notRunning` when the peer has not started within the request timeout;
-    ///   `CancellationError`.
+    /// - Throws: The loader's error if it ran in this process, or `.loadFailed` with a description of that error if it ran on another peer.
+    ///   Throws `.encodingFailed` if the loaded value cannot be encoded, and `.notRunning` if the peer does not start within the request
+    ///   timeout. Also `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`,
+    ///   `.shuttingDown` and `CancellationError`.
     @inlinable
     public func get(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) { return value }
         return try await find(key)
     }
 
-    /// The value of a key if the cluster holds a fresh one. As ``get(_:)``, but it neither runs a loader nor waits for one, so nil does not
-    /// mean that the data source lacks the key. The tier is asked, if there is one. In a cache without a loader and a tier, both methods
-    /// return the same.
+    /// Returns the value of a key if the cluster or its tier has a fresh one.
     ///
-    /// If this process has a near copy, that is returned. Otherwise the key's owner is asked, or the voters of a strict cache. No near copy
-    /// is made.
+    /// Unlike ``get(_:)``, this never runs or waits for a loader, so nil does not mean that the data source lacks the key. In a cache that
+    /// has neither a loader nor a tier, both methods return the same result. This method returns a near-cache entry if there is one, but
+    /// never creates one. Otherwise it reads from the key's owner, or from the voters of a strict cache.
     ///
-    /// - Throws: `.keyTooLong`, `.overloaded`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`, `.notRunning`, `.shuttingDown`; in
-    ///   strict caches `.quorumUnavailable`; `CancellationError`.
+    /// - Throws: `.keyTooLong`, `.overloaded`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`, `.notRunning`,
+    ///   `.shuttingDown` or `CancellationError`. Strict caches can also throw `.quorumUnavailable`.
     @inlinable
     public func getIfPresent(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) { return value }
         return try await findHeld(key.keyBytes)
     }
 
-    /// The value of a key if this process has it: a near copy, or the own store. Never loads, never suspends, never throws. Nil once the peer
-    /// has stopped.
+    /// Returns the value of a key from this process's near cache or local store. Never loads, and returns nil once the peer has stopped.
     ///
-    /// A value from the own store may lag behind the key's owner when that is another peer. So inside a loader, whose result is stored,
-    /// this returns nil unless the cache is fast and this peer owns the key.
+    /// The local store can lag behind the key's owner if that is another peer. A loader could store a result built from such a stale value,
+    /// so inside a loader this returns nil unless the cache is primary-backup and this peer owns the key.
     @inlinable
     public func peek(_ key: Key) -> Value? {
         if let value = nearValue(key) { return value }
@@ -65,18 +63,20 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     // MARK: Writing
 
-    /// Stores a value under a key. When this returns, ``CacheOptions/ackedBy`` holders have it, the key's owner among them; the other
-    /// holders get it later. Other peers drop their near copies of the older value within milliseconds, after ``CacheOptions/nearFor`` at
-    /// the latest.
+    /// Stores a value under a key.
+    ///
+    /// When this returns, ``CacheOptions/ackedBy`` replicas have the value, including the key's owner. The other replicas receive it later.
+    /// Other peers drop the old value from their near caches within milliseconds, and after ``CacheOptions/nearFor`` at the latest.
     ///
     /// - Parameters:
-    ///   - key: where to store it.
-    ///   - value: what to store.
-    ///   - ttl: time to live instead of the cache's; zero or less: expired at once.
-    /// - Throws: `.keyTooLong`, `.encodingFailed`, `.overloaded`, `.peerUnreachable`, `.incompatibleCache`, `.invalidConfiguration`,
-    ///   `.notRunning`, `.shuttingDown`: nothing happened. `.valueTooLarge`: an older value was removed. `.indeterminate`, or
-    ///   `CancellationError` after the write was sent: it may take effect now, later or never, so set the value again or remove it. In fast
-    ///   caches it cannot take effect later than the request timeout after it was sent, even if the owner was suspended and resumes.
+    ///   - key: The key to write.
+    ///   - value: The value to store.
+    ///   - ttl: A time to live that overrides the cache's. With zero or less, the value expires immediately.
+    /// - Throws: After `.keyTooLong`, `.encodingFailed`, `.overloaded`, `.peerUnreachable`, `.incompatibleCache`, `.invalidConfiguration`,
+    ///   `.notRunning` or `.shuttingDown`, nothing has changed. After `.valueTooLarge`, the previous value has been removed. After
+    ///   `.indeterminate`, or a `CancellationError` once the write was sent, the write may still take effect, so set or remove the key
+    ///   again. In a primary-backup cache, a write can only take effect within the request timeout of being sent, even if the owner is
+    ///   suspended and then resumes.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
         let began = ClusterClock.monotonicNanoseconds
         defer { core.metrics.operations.record(.set, since: began) }
@@ -100,18 +100,18 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         PeerCacheError(.encodingFailed, "cache \"\(name)\": the codec \"\(codec.name)\" threw", underlying: error)
     }
 
-    /// Removes a key. When this returns its owner no longer has it, and no load that began before can bring it back; near copies and further
-    /// holders follow as with ``set(_:_:ttl:)``.
+    /// Removes a key. Once this returns, the owner no longer has the value, and no load that started earlier can restore it. The removal
+    /// reaches near caches and the other replicas as described for ``set(_:_:ttl:)``.
     ///
-    /// Use it for values that only the cache has; after a change in the data source, call ``invalidate(_:)-7ybs5``. Throws as
-    /// ``set(_:_:ttl:)``, and `.invalidConfiguration` if the cache has versions of its data source.
+    /// Use this for cache-only values. After a change in the data source, call ``invalidate(_:)-7ybs5`` instead.
+    /// - Throws: The errors of ``set(_:_:ttl:)``, and `.invalidConfiguration` if the cache uses source versions.
     public func remove(_ key: Key) async throws { try await remove(key, version: nil) }
 
-    /// Removes a key of a cache whose codec is ``ValueCodec/versioned(by:)``, given the version of the change or deletion in the data
-    /// source. The held value is removed only if its version is lower or equal. As long as the removal is remembered (10 minutes, if memory
-    /// allows), no lower version is stored.
+    /// Removes a key from a cache whose codec is ``ValueCodec/versioned(by:)``. Pass the version of the change or deletion in the data
+    /// source. The cached value is removed unless its version is higher. The removal is remembered for 10 minutes, if memory allows, and no
+    /// lower version is stored during that time.
     ///
-    /// Throws as ``remove(_:)``; `.invalidConfiguration` when the cache has no versions.
+    /// - Throws: The errors of ``remove(_:)``, and `.invalidConfiguration` if the cache does not use source versions.
     public func remove(_ key: Key, sourceVersion: UInt64) async throws { try await remove(key, version: sourceVersion) }
 
     private func remove(_ key: Key, version: UInt64?) async throws {
@@ -134,10 +134,10 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         }
     }
 
-    /// Empties the whole cache on all peers: every entry older than this call is a miss from now on, and no running load stores its value.
-    /// O(members) requests; memory is freed gradually.
+    /// Empties the cache on all peers. Every entry that predates this call becomes a miss, and no running load stores its value. The call
+    /// takes O(members) requests, and memory is freed gradually.
     ///
-    /// - Throws: `.indeterminate` when a member does not answer within the request timeout; call again. Otherwise as ``set(_:_:ttl:)``.
+    /// - Throws: The errors of ``set(_:_:ttl:)``. Retry after `.indeterminate`, which means that a request to a member timed out.
     public func removeAll() async throws {
         let deadline = core.cluster.removalDeadline
         do {
@@ -146,12 +146,12 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
-    // MARK: Looking
+    // MARK: Inspecting
 
-    /// Where a key lives and how fresh it is. If another peer owns the key, this takes one request to it; if it does not answer, the other
-    /// holders are asked. Loads nothing.
+    /// Reports where a key is stored and how fresh its value is, without loading it. If another peer owns the key, this takes one request.
+    /// If the owner does not respond, the other replicas are tried.
     ///
-    /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown`; `CancellationError`.
+    /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown` or `CancellationError`.
     public func explain(_ key: Key) async throws -> KeyExplanation {
         do {
             let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
@@ -161,20 +161,20 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 }
 
 extension Cache {
-    /// The near copy of a key, or nil inside a loader. No allocation, no lock. Inlinable, as a generic function that is not
-    /// specialised in the caller's module costs some hundred nanoseconds.
+    /// Looks up a key in the near cache without allocating or locking. Inside a loader, it always returns nil. It is inlinable because an
+    /// unspecialized generic function costs a few hundred nanoseconds.
     @inlinable
     @inline(__always)
     func nearValue(_ key: Key) -> Value? {
         guard !NearReader.isBypassed else { return nil }
-        // Plain pointers; `self` keeps what they lead to, but the closure must not capture it: that would count three references.
+        // `near` holds raw pointers that `self` keeps valid. The closure must not capture `self`, which would retain three references.
         let near = near
         guard near.isOn else { return near.isEncoded ? decodedNearValue(key) : nil }
         return withExtendedLifetime(self) {
-            // All of it within the key's closure: a key type of the user may call it twice or never.
+            // Do the whole lookup inside the closure, because a custom key type may call it twice or not at all.
             key.withKeyBytes { bytes in
                 guard let hit = near.enter(bytes) else { return nil }
-                // Only this cache's keys have its index, and only boxes of its value type are put under them. No reference is counted.
+                // The cast is safe because all entries with this cache's index are boxes of its value type. The box is not retained.
                 let value = Unmanaged<NearBox<Value>>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.value }
                 near.leave(hit)
                 return value
@@ -182,7 +182,7 @@ extension Cache {
         }
     }
 
-    /// The same where each reader gets an object of its own.
+    /// Looks up a key in a near cache that holds encoded values, so that each reader decodes its own object.
     @usableFromInline
     @inline(never)
     func decodedNearValue(_ key: Key) -> Value? {
@@ -205,7 +205,7 @@ extension Cache {
         return core.isInvalidated(found, of: key, by: core.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)
     }
 
-    /// Inlinable for the key's bytes, as ``nearValue(_:)``.
+    /// Reads a key that missed the near cache. Like ``nearValue(_:)``, it is inlinable so that the key's encoding is specialized.
     @inlinable
     func find(_ key: Key) async throws -> Value? { try await find(key.keyBytes) }
 
@@ -226,24 +226,24 @@ extension Cache {
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
 
-    /// As ``find(_:)`` for one key of many.
+    /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
     /// - Parameter began: The monotonic time at which the read began.
     func findUncounted(_ bytes: [UInt8], began: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
         let limit = try await core.prepare(bytes), key = core.key(bytes), token = core.nearToken(key.hash)
         guard let found = try await Deadline.limit(to: core.loader == nil ? limit : .max, { try await core.read(key) }) else { return nil }
         if let value = value(of: found, key, token: token) { return value }
-        // Stored bytes that cannot be decoded are a miss: drop them, load again.
+        // Treat a value that cannot be decoded as a miss: remove it and load it again.
         let deadline = core.loader == nil ? began + core.cluster.callTimeout : .max
         let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: found, key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
-        // The owner encodes in a form that this process cannot read: a deploy that changes the type is under way.
+        // This process cannot decode the owner's format, as happens during a deploy that changes the type. Load the value locally.
         guard case .found(let own?) = try await core.loadHere(key) else { return nil }
         return value(of: own, key, token: token)
     }
 
-    /// Decodes what was found and keeps a near copy. Nil: the codec cannot decode it.
-    /// - Parameter token: of the near store, from before the search began.
+    /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode it.
+    /// - Parameter token: The near-cache token that was taken before the read began.
     func value(of found: Found, _ key: HashedKey, token: NearStore.Token?) -> Value? {
         let box = found.object.flatMap { $0 as? NearBox<Value> }
         let value: Value
@@ -251,7 +251,7 @@ extension Cache {
             value = box.value
         } else {
             do { value = try codec.decode(found.bytes) } catch {
-                // An object of a class that was loaded here just now. Nobody else could read it.
+                // The object was just loaded in this process, so it can be returned even though no other reader could decode it.
                 if let box { return box.value }
                 core.counters.add(.decodeFailures)
                 core.cluster.logger.debug(

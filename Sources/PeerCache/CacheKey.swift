@@ -1,24 +1,24 @@
-// All of it, as programs written for the last release may use its members without importing it. The library itself uses only what
-// FoundationEssentials has, so a static program that does the same has 40 MB less.
+// Import all of Foundation, because programs written for the last release may use its members without importing it. The library itself uses
+// only FoundationEssentials, so a statically linked program that does the same is 40 MB smaller.
 public import Foundation
 
-/// A type that can be the key of a cache: it has a byte form that is equal on all peers, and can be made from it.
+/// A type that can be used as a cache key. It converts to and from a byte representation that is the same on all peers.
 ///
-/// Conforming: `String`, `Int`, `UInt64`, `UUID`, `[UInt8]`, and every `RawRepresentable` of those that declares the conformance:
+/// `String`, `Int`, `UInt64`, `UUID` and `[UInt8]` conform. A `RawRepresentable` wrapper of a key type only has to declare the conformance:
 /// ```swift
 /// struct UserID: RawRepresentable, CacheKey { var rawValue: Int }
 /// ```
 public protocol CacheKey: Hashable, Sendable {
-    /// Calls `body` with the key's bytes, at most 1,024 of them. Two keys are equal exactly when their bytes are.
+    /// Calls `body` with the key's bytes, which are limited to 1,024. Two keys must be equal if and only if their bytes are equal.
     func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result
 
-    /// The key with these bytes, or nil when no key has them. Peers send keys as bytes; the owner's loader needs the key.
+    /// Creates a key from its bytes, or returns nil if they are invalid. An owner uses this to pass a requested key to its loader.
     init?(keyBytes: UnsafeRawBufferPointer)
 }
 
 extension String: CacheKey {
-    /// Its UTF-8 as it is. Two Unicode normal forms of one text ("é" as one scalar or as two) are equal in Swift, but are different keys.
-    /// So normalise keys that come from outside.
+    /// Calls `body` with the string's UTF-8, without normalizing it. Two Unicode normalization forms of a string ("é" as one scalar or as
+    /// two) are equal in Swift but are different keys, so normalize keys from external input.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         if let result = try utf8.withContiguousStorageIfAvailable({ try body(UnsafeRawBufferPointer($0)) }) { return result }
@@ -26,18 +26,18 @@ extension String: CacheKey {
         return try copy.withUTF8 { try body(UnsafeRawBufferPointer($0)) }
     }
 
-    /// Nil when the bytes are not valid UTF-8.
+    /// Creates a string from UTF-8, or returns nil if the bytes are not valid UTF-8.
     public init?(keyBytes: UnsafeRawBufferPointer) { self.init(validating: keyBytes, as: UTF8.self) }
 }
 
 extension Int: CacheKey {
-    /// Eight bytes, big endian.
+    /// Calls `body` with the integer as eight big-endian bytes.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         try Swift.withUnsafeBytes(of: Int64(self).bigEndian) { try body($0) }
     }
 
-    /// Nil unless there are eight bytes.
+    /// Creates an integer from eight big-endian bytes, or returns nil for any other length.
     public init?(keyBytes: UnsafeRawBufferPointer) {
         guard keyBytes.count == 8 else { return nil }
         self.init(exactly: Int64(bigEndian: keyBytes.loadUnaligned(as: Int64.self)))
@@ -45,13 +45,13 @@ extension Int: CacheKey {
 }
 
 extension UInt64: CacheKey {
-    /// Eight bytes, big endian.
+    /// Calls `body` with the integer as eight big-endian bytes.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         try Swift.withUnsafeBytes(of: bigEndian) { try body($0) }
     }
 
-    /// Nil unless there are eight bytes.
+    /// Creates an integer from eight big-endian bytes, or returns nil for any other length.
     public init?(keyBytes: UnsafeRawBufferPointer) {
         guard keyBytes.count == 8 else { return nil }
         self.init(bigEndian: keyBytes.loadUnaligned(as: UInt64.self))
@@ -59,13 +59,13 @@ extension UInt64: CacheKey {
 }
 
 extension UUID: CacheKey {
-    /// Its 16 bytes.
+    /// Calls `body` with the UUID's 16 bytes.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         try Swift.withUnsafeBytes(of: uuid) { try body($0) }
     }
 
-    /// Nil unless there are 16 bytes.
+    /// Creates a UUID from 16 bytes, or returns nil for any other length.
     public init?(keyBytes: UnsafeRawBufferPointer) {
         guard keyBytes.count == 16 else { return nil }
         self.init(uuid: keyBytes.loadUnaligned(as: uuid_t.self))
@@ -73,24 +73,24 @@ extension UUID: CacheKey {
 }
 
 extension [UInt8]: CacheKey {
-    /// Its bytes.
+    /// Calls `body` with the array's bytes.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         try withUnsafeBytes { try body($0) }
     }
 
-    /// Any bytes.
+    /// Creates an array by copying the bytes. This never fails.
     public init?(keyBytes: UnsafeRawBufferPointer) { self.init(keyBytes) }
 }
 
 extension CacheKey where Self: RawRepresentable, RawValue: CacheKey {
-    /// The raw value's bytes.
+    /// Calls `body` with the raw value's bytes.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         try rawValue.withKeyBytes(body)
     }
 
-    /// Nil when no raw value has these bytes, or no key has this raw value.
+    /// Creates a key from the bytes of its raw value, or returns nil if the bytes or the raw value are invalid.
     public init?(keyBytes: UnsafeRawBufferPointer) {
         guard let rawValue = RawValue(keyBytes: keyBytes) else { return nil }
         self.init(rawValue: rawValue)
@@ -98,7 +98,7 @@ extension CacheKey where Self: RawRepresentable, RawValue: CacheKey {
 }
 
 extension CacheKey {
-    /// In memory of its own.
+    /// A copy of the key's bytes.
     @inlinable
     var keyBytes: [UInt8] { withKeyBytes { Array($0) } }
 }

@@ -1,84 +1,82 @@
 package import PeerCacheEngine
 
-/// How one cache behaves. Give a cache the same options on all peers.
+/// The expiry, replication and loading settings of one cache. Use the same options for a cache on all peers.
 public struct CacheOptions: Sendable, Hashable {
-    /// Time to live of an entry, counted from its write, or from the start of its load; nil: until evicted. Default nil. Zero or less:
-    /// every entry is expired at once. Above four years it counts as four years. An entry ends up to 64 ms early, the step of the store's
-    /// clock: a shorter life may be over at once.
+    /// The time to live of an entry, counted from its write or from the start of its load. Defaults to nil, which keeps entries until they
+    /// are evicted. With zero or less, entries expire immediately, and the maximum is four years. The store's clock has a resolution of 64
+    /// ms, so an entry can expire up to 64 ms early.
     public var ttl: Duration?
-    /// Peers that hold each entry (N), 1...7. Default 2: a killed peer's keys are answered from their copies.
+    /// The number of replicas of each entry (N), 1...7. Defaults to 2, so that a replica can serve the keys of a peer that has crashed.
     public var copies: Int
-    /// Holders asked by a read (R). More than 1 only in strict caches: `readFrom` + `ackedBy` above `copies`. In a strict cache no read
-    /// returns a value that a completed write has replaced or removed, whatever crashes or is cut off. In return, reads need `readFrom`
-    /// holders and writes `ackedBy`, and the cache keeps no near copies unless ``nearFor`` is set. Recommended for strict caches:
-    /// `copies: 3, readFrom: 2, ackedBy: 2`. Default 1.
+    /// The number of replicas that a read consults (R). Defaults to 1. Only strict caches, in which `readFrom` + `ackedBy` exceeds
+    /// `copies`, can use more. A strict cache never returns a value that a completed write has replaced or removed, despite crashes and
+    /// partitions. In exchange, reads need `readFrom` replicas, writes need `ackedBy`, and the near cache is off unless ``nearFor`` is set.
+    /// The recommended settings for a strict cache are `copies: 3, readFrom: 2, ackedBy: 2`.
     public var readFrom: Int
-    /// Holders that have stored a write before it returns (W), the owner among them. If the cluster has fewer holders, a fast cache waits
-    /// for all of them, and a strict cache throws. Default 1.
+    /// The number of replicas, including the owner, that must store a write before it returns (W). Defaults to 1. If the cluster has fewer
+    /// replicas, a primary-backup cache waits for all of them, and a strict cache throws.
     public var ackedBy: Int
-    /// How long a decoded object of any key may be used in this process without asking the owner; zero: no near copies. Default nil: 1 s, but
-    /// none when `readFrom` + `ackedBy` > `copies`, as a near hit asks nobody.
+    /// How long this process may serve a decoded value from its near cache without asking the owner. Zero disables the near cache. Defaults
+    /// to nil, which means 1 s, or zero in a strict cache because a near-cache hit consults no replica.
     ///
-    /// If a key is written, removed or loaded again, its owner tells the processes that have near copies within milliseconds. If a process
-    /// may have missed such a message, it uses no near copy from that owner. So `nearFor` limits staleness only if an owner is cut off and
-    /// does not know it.
+    /// When a key is written, removed or reloaded, its owner invalidates the near-cache entries within milliseconds. A process that may
+    /// have missed an invalidation stops using its entries from that owner. `nearFor` therefore bounds staleness only when an owner is
+    /// partitioned and has not noticed.
     public var nearFor: Duration?
-    /// One in this many near hits is compared with the value at the key's owner, 0...1,000,000,000, rounded up to a power of two; 0: none.
-    /// ``CachePeer/snapshot()`` says how many were outdated. Default 4,096; at most 640 requests per second.
+    /// Compares one in this many near-cache hits with the owner's value, 0...1,000,000,000, rounded up to a power of two. Zero disables
+    /// sampling. ``CachePeer/snapshot()`` reports how many were stale. Defaults to 4,096. Sampling sends at most 640 requests per second.
     public var nearSampling: Int
-    /// The most memory that this peer's store gives to the cache's values, including the overhead of each entry (<doc:Memory>), at least 1
-    /// MiB; nil: as much as the other caches leave. A ceiling and not a reserve. Values larger than it are not stored; near copies do not
-    /// count. At most 64 caches of a peer can have this limit: a further one fails with `.invalidConfiguration`. Need not be equal on all
-    /// peers. Default nil.
+    /// The most memory that this cache may use in this peer's store, including the overhead per entry (<doc:Memory>). The minimum is 1 MiB.
+    /// Defaults to nil, which allows whatever the other caches leave free. The limit reserves no memory, excludes the near cache and may
+    /// differ between peers. Values larger than the limit are not stored. At most 64 caches per peer can have a limit, and any further one
+    /// fails with `.invalidConfiguration`.
     public var memoryMax: CachePeerConfiguration.ByteCount?
-    /// How long a loader may take, 1 ms...10 min. After that it is cancelled, the reads that wait for it fail, and the key can be loaded
-    /// again. If a loader ignores the cancellation, it counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it ends. If such
-    /// loaders reach that limit, no cache loads anything; `loaders_running`, `loads_refused_total` and a warning show that. So give the
-    /// calls inside a loader a timeout of their own. Default 10 s.
+    /// How long a loader may run, 1 ms...10 min. Defaults to 10 s. After the timeout, the loader is cancelled, the waiting reads fail, and
+    /// the key can be loaded again. A loader that ignores cancellation counts towards ``CachePeerConfiguration/Limits/loadsMax`` until it
+    /// returns. If such loaders reach that limit, no cache can load, which shows in `loaders_running`, `loads_refused_total` and a warning.
+    /// To prevent this, give the calls inside a loader their own timeouts.
     public var loadTimeout: Duration
-    /// If this share (0..<1) of a value's time to live is over, a read also starts a new load in the background. So reads of frequently
-    /// used keys never wait for the loader. The exact moment differs from key to key: it lies between this share and halfway from there to
-    /// the expiry. Default nil: never.
+    /// The fraction (0..<1) of a value's time to live after which a read also refreshes it in the background, so that reads of hot keys
+    /// never wait for the loader. The exact time varies by key, from this fraction to halfway between it and the expiry. Defaults to nil,
+    /// which disables background refreshes.
     public var refreshAt: Double?
-    /// How long after its expiry a value may be returned if the loader fails, times out or is slow (``softTimeout``), up to 365 days. A
-    /// removed value is never returned. Expired values take memory like others. Default zero.
+    /// How long an expired value may still be served if the loader fails, times out or is slow (``softTimeout``), up to 365 days. Removed
+    /// values are never served. Expired values use memory like fresh ones. Defaults to zero.
     public var staleFor: Duration
-    /// How long a read waits for the loader if it can return an expired value instead; the load goes on. Default nil: the read waits until
-    /// the load ends. Zero: it does not wait.
+    /// How long a read waits for the loader if it could serve an expired value instead. The load continues in the background. With zero,
+    /// the read does not wait. Defaults to nil, which waits until the load finishes.
     public var softTimeout: Duration?
-    /// How long the cache remembers that the loader returned nil for a key, up to 365 days. Default zero: each read asks the loader again.
+    /// How long to remember that the loader returned nil for a key, up to 365 days. Defaults to zero, so every read calls the loader again.
     public var absentFor: Duration
-    /// Whether the cache uses ``CachePeerConfiguration/tier``. Strict caches cannot: the tier could return a value that was replaced.
-    /// Default nil: a fast cache uses the tier if there is one.
+    /// Whether the cache uses ``CachePeerConfiguration/tier``. Strict caches cannot, because the tier could return a replaced value.
+    /// Defaults to nil, in which case a primary-backup cache uses the tier if one is configured.
     public var tier: Bool?
-    /// What ``CachePeerConfiguration/otherRegions`` hear of writes. Strict caches never tell them anything. Default `.removals`.
+    /// How writes propagate to ``CachePeerConfiguration/otherRegions``. Strict caches send nothing. Defaults to `.removals`.
     public var acrossRegions: AcrossRegions
-    /// How far the database that the loader asks may be behind those of ``CachePeerConfiguration/otherRegions``, up to ten minutes. If a
-    /// value is loaded within this time after a removal, it is loaded again when that time is over. Without effect where there are no other
-    /// regions. Default 5 s.
+    /// How far the loader's database may lag behind those of ``CachePeerConfiguration/otherRegions``, up to ten minutes. A value that is
+    /// loaded within this period after a removal is reloaded when the period ends. Ignored without other regions. Defaults to 5 s.
     public var sourceLag: Duration
-    /// Whether all readers of this process may get the same object, if the values are objects of a class. Set it if no object is ever
-    /// changed after it was made: then near copies need no decoding. Without effect for other values. Default false: each read decodes an
-    /// object of its own.
+    /// Whether all readers in this process may share one instance of a class-typed value. Enable this if the objects are never mutated, so
+    /// that near-cache hits need no decoding. Ignored for other values. Defaults to false, so each read decodes its own object.
     public var sharesObjects: Bool
-    /// Set it if the keys are secret, as the ids of sessions are. Such keys are in no page, log, span or text of an error. The cache still
-    /// stores keys as they are, so pass it hashes of the secrets. Default false.
+    /// Whether the keys are secret, like session IDs. Secret keys never appear on the admin page or in logs, spans and error messages. The
+    /// cache still stores keys unchanged, so use hashes of the secrets as keys. Defaults to false.
     public var keysAreSecret: Bool
-    /// Each value expires sooner by up to this share of ``ttl`` (0..<1), so that values that were stored together do not expire together.
-    /// The amount depends on the key and the moment, and is the same for all copies. It has no effect on a time to live that a call or a
-    /// loader passes, on ``Cache/touch(_:ttl:)``, or on writes of Redis clients and session storages. Default 0.
+    /// The largest fraction (0..<1) by which a value's ``ttl`` is shortened, so that values stored together do not expire together. The
+    /// amount depends on the key and the time, and is the same on all replicas. Jitter does not apply to a time to live that a call or a
+    /// loader specifies, to ``Cache/touch(_:ttl:)``, or to writes by Redis clients and session stores. Defaults to 0.
     public var ttlJitter: Double
-    /// Whether a read throws `.peerUnreachable` if no peer that could have the value answers, in place of returning nil. For caches without a loader whose
-    /// values are nowhere else, such as sessions: otherwise a user can seem to be logged out while an instance is lost or starts. Default false.
+    /// Whether a read throws `.peerUnreachable` instead of returning nil if no replica responds. Defaults to false. Enable this for
+    /// cache-only values without a loader, such as sessions. Otherwise users can appear logged out while an instance is down or starting.
     public var throwsIfUnreachable: Bool
-    /// The name of the cache that this one replaces, for the deploy that changes a cache's name, value type or codec. Default nil.
+    /// The name of the cache that this one replaces, during a deploy that changes a cache's name, value type or codec. Defaults to nil.
     ///
     /// While old and new instances run side by side, `invalidate` and `removeAll` on either cache also apply to the other one. The old
     /// instances learn this from the new ones and need no change. Values are not carried over, and both caches must have the same keys.
     /// Remove the option in a later deploy. See <doc:ChangingCaches>.
     public var replaces: String?
 
-    /// Options; each has a default.
+    /// Creates cache options. See the properties for the meaning of each parameter.
     public init(
         ttl: Duration? = nil, copies: Int = 2, readFrom: Int = 1, ackedBy: Int = 1, nearFor: Duration? = nil,
         nearSampling: Int = 4096, memoryMax: CachePeerConfiguration.ByteCount? = nil, loadTimeout: Duration = .seconds(10),
@@ -109,18 +107,18 @@ public struct CacheOptions: Sendable, Hashable {
         self.replaces = replaces
     }
 
-    /// The numbers of a strict cache: `readFrom` + `ackedBy` above `copies`. Nil: the cache is a fast one, as is every cache of one copy.
+    /// The quorum sizes of a strict cache, or nil for a primary-backup cache. A cache with a single copy is always primary-backup.
     package var scheme: QuorumScheme? { copies > 1 ? QuorumScheme(copies: copies, readFrom: readFrom, ackedBy: ackedBy) : nil }
 
-    /// ``nearFor``, or its default.
+    /// The effective value of ``nearFor``.
     package var nearLife: Duration { nearFor ?? (scheme != nil ? .zero : .seconds(1)) }
 
-    /// ``staleFor`` in the store's ticks, rounded up.
+    /// The stale window (``staleFor``) in store ticks, rounded up.
     package var afterlife: UInt32 {
         UInt32(clamping: (UInt64(staleFor.millisecondsRoundedUp) + Tick.milliseconds - 1) / Tick.milliseconds)
     }
 
-    /// The most holders an entry can have.
+    /// The maximum number of replicas of an entry.
     static let copiesMax = PlacementUpdater.copiesMax
 
     func validate(cache: String) throws(PeerCacheError) {
@@ -162,14 +160,14 @@ public struct CacheOptions: Sendable, Hashable {
 }
 
 extension CacheOptions {
-    /// What ``CachePeerConfiguration/otherRegions`` hear of the writes of a cache.
+    /// What a cache sends to ``CachePeerConfiguration/otherRegions`` after a write.
     public enum AcrossRegions: Hashable, Sendable {
-        /// Nothing: each region has values of its own.
+        /// Sends nothing, so each region has independent values.
         case nothing
-        /// Which keys were written or removed: they drop what they hold of these.
+        /// Sends the keys that were written or removed, and the other regions invalidate them.
         case removals
-        /// As `removals`, and then the values that were written, up to 256 KiB each. For caches without a loader, and where loads are expensive; with one
-        /// other region only.
+        /// Sends the keys like `removals`, followed by the written values, up to 256 KiB each. Use this for caches without a loader or with
+        /// expensive loads, and only with one other region.
         case values
     }
 }

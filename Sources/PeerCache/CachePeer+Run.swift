@@ -3,16 +3,17 @@ internal import ServiceLifecycle
 internal import PeerCacheQuorum
 
 extension CachePeer {
-    /// How often a peer takes a new id before it gives up.
+    /// The maximum number of times that a peer replaces a duplicate ID before `run()` fails.
     private static let newIDsMax = 3
 
-    /// Runs the peer: listens, joins the cluster, answers. Returns after ``stop()`` or a graceful shutdown. The peer then tells the others
-    /// that it leaves, and still answers for `leaveGrace`. It waits until its successors have the values that only it holds: for
-    /// `handOverTimeout` at most, or three seconds if all others leave, too. If the task is cancelled, the peer leaves at once; these
-    /// values are lost, and the log has their number. A peer runs once.
+    /// Runs the peer, which listens, joins the cluster and serves requests until ``stop()`` or a graceful shutdown. Call this only once.
     ///
-    /// - Throws: `.addressUnavailable` with the system's error; `.invalidConfiguration` of a cache registered before; `.alreadyRunning`;
-    ///   `.duplicateIdentity` when other processes have taken its ids again and again.
+    /// On shutdown, the peer announces that it is leaving and keeps serving for `leaveGrace`. It then waits until its successors have
+    /// fetched the values that only it stores, for at most `handOverTimeout`, or three seconds if all other peers are also leaving. If the
+    /// task is cancelled, the peer leaves immediately and logs how many values were lost.
+    ///
+    /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
+    ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
     public func run() async throws {
         guard cluster.life.start() else {
             if cluster.life.isStoppedUnrun { return }
@@ -47,19 +48,19 @@ extension CachePeer {
         }
     }
 
-    /// Ends the peer as the graceful shutdown of a `ServiceGroup` does, for programs that have none. Returns when ``run()`` has handed over what only
-    /// this peer holds, which takes `leaveGrace`, `handOverTimeout` and a few seconds at most.
+    /// Shuts the peer down gracefully, for programs without a `ServiceGroup`. Returns once ``run()`` has handed off the values that only
+    /// this peer stores, which takes at most `leaveGrace` plus `handOverTimeout` plus a few seconds.
     ///
-    /// Stop what uses the caches first. Whether the caller's task is cancelled makes no difference. May be called again, and before ``run()``, which then
-    /// returns at once.
+    /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call it before
+    /// ``run()``, that method returns immediately.
     public func stop() async {
         if !cluster.life.askToStop() { end() }
-        await Task { await cluster.life.untilEnded() }.value  // in a task that nobody cancels; it ends with `run()`
+        await Task { await cluster.life.untilEnded() }.value  // An unstructured task ignores the caller's cancellation.
     }
 
     private func untilToldToStop() async {
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { try? await gracefulShutdown() }  // or cancellation
+            group.addTask { try? await gracefulShutdown() }  // Also returns on cancellation.
             group.addTask { await self.cluster.life.untilAskedToStop() }
             _ = await group.next()
             group.cancelAll()
@@ -87,9 +88,9 @@ extension CachePeer {
 
     private enum Ending: Sendable {
         case shutdown
-        /// Another process has the id.
+        /// Another process uses the same ID.
         case duplicateID
-        /// The time of the other peers counts, and is behind this one's.
+        /// This peer's clock is ahead of the cluster's time, which takes precedence.
         case wrongTime
     }
 
@@ -131,7 +132,7 @@ extension CachePeer {
             case .shutdown where cluster.life.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
             case .duplicateID, .wrongTime:
-                // Operations wait from here on. It does not say that it leaves: that is final for an id, and another process may have it.
+                // Operations wait from here on. Do not announce a leave, because it is final for the ID, which may be a duplicate.
                 cluster.life.enter(.starting)
                 await transport.stop(isLeaving: false)
             }
@@ -140,7 +141,7 @@ extension CachePeer {
         }
     }
 
-    /// What runs at the same time while the peer listens. Each returns when it is cancelled.
+    /// Returns the jobs that run concurrently while the peer is listening. Each one returns when it is cancelled.
     private func parts(of identity: Identity) -> [@Sendable () async -> Void] {
         let updater = engine.updater, replicator = engine.replicator, transport = identity.transport
         let parts: [@Sendable () async -> Void] = [
@@ -155,7 +156,8 @@ extension CachePeer {
         return parts + engine.plugins.all.map { plugin in { await plugin.run() } }
     }
 
-    /// Empties the store, too: the other process may have written the keys of the old id. Operations under way find that they own nothing here.
+    /// Switches to a new ID and empties the store, because the other process may have written the old ID's keys. Operations in flight find
+    /// that this peer no longer owns their keys.
     private func takeNewID() throws {
         let old = cluster.me, new = draw()
         let validated = try configuration.validated(me: new)
@@ -184,10 +186,10 @@ extension CachePeer {
 
     // MARK: Leaving
 
-    /// How long a leaving peer that has nobody to hand over to waits for others, which may be about to start.
+    /// How long a leaving peer without a successor waits for one, in case other peers are about to start.
     private static let nobodyLeftNanoseconds: Int64 = 3_000_000_000
 
-    /// The others stop placing keys here and fetch what they lack, requests under way are answered, then everything ends.
+    /// Announces the leave so that other peers take over this peer's slots, finishes the requests in flight, and stops the transport.
     private func leave(_ transport: PeerTransport) async {
         cluster.life.stop(transport)
         let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
@@ -216,14 +218,14 @@ extension CachePeer {
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
-    /// Of caches with more copies, others have them.
+    /// The number of values in single-copy caches. The values of other caches have replicas on other peers.
     private var valuesOnlyHere: Int {
         engine.caches.all.filter { $0.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
     }
 
-    /// Waits until the successors have what only this peer holds. False: they do not.
+    /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
     private func handOver(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
-        // Nothing is owed before the placement without this peer is known.
+        // The outgoing migrations are not known until there is a placement without this peer.
         func isDone() -> Bool { cluster.routing.myIndex == nil && voters.owedCount == 0 && !engine.replicator.isNeededByOthers }
         func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
@@ -237,8 +239,8 @@ extension CachePeer {
         return isDone() || !hasSuccessor()
     }
 
-    /// Whether a peer may still fetch what a leaving one has: not when all others have left, too. One that was declared dead may come back.
-    /// - Parameter others: the other holders of slots when it began to leave.
+    /// Returns whether any peer might still fetch a leaving peer's data. A member that was declared dead counts, because it may return.
+    /// - Parameter others: The other peers that held slots when this peer began to leave.
     static func mayHaveSuccessor(_ view: MembershipView?, _ others: [PeerID]) -> Bool {
         guard let view, !view.placed.contains(where: { $0.id != view.me }) else { return true }
         return others.contains { view.member($0)?.status.isPresent != true && view.member($0)?.status != .left }

@@ -2,153 +2,152 @@ internal import PeerCacheEngine
 internal import PeerCacheRegions
 internal import PeerCacheQuorum
 
-/// What a peer knows and counts at one moment.
+/// A peer's view of the cluster and its counters at one point in time, for dashboards and tests.
 public struct PeerSnapshot: Sendable, Hashable, Codable {
-    /// One entry of the member list.
+    /// A member of the cluster.
     public struct Member: Sendable, Hashable, Codable {
-        /// 32 hexadecimal digits.
+        /// The member's ID, as 32 hexadecimal digits.
         public var id: String
-        /// As others dial it.
+        /// The address that other peers connect to.
         public var address: String
-        /// The pod's or host's name, as configured there.
+        /// The name that the member was configured with, such as its pod or host name.
         public var name: String
-        /// alive, suspect, leaving, left or dead.
+        /// The member's status: `alive`, `suspect`, `leaving`, `left` or `dead`.
         public var status: String
-        /// Slots it answers for, 0...16,384.
+        /// The number of slots that the member owns, 0...16,384.
         public var ownedSlots: Int
     }
 
-    /// The counters of one cache, totals since the start on this peer.
+    /// The counters of one cache on this peer. Totals count from the peer's start.
     public struct Cache: Sendable, Hashable, Codable {
-        /// Reads answered by a near copy in this process.
+        /// The number of reads served by this process's near cache.
         public var nearHits: UInt64
-        /// Near hits that were compared with what the key's owner held (``CacheOptions/nearSampling``).
+        /// The number of near-cache hits that were compared with the owner's value (``CacheOptions/nearSampling``).
         public var nearSamples: UInt64
-        /// Sampled near hits for which the owner had a newer value or a removal at the time of the hit.
+        /// The number of sampled near-cache hits for which the owner already had a newer value or a removal.
         public var nearStale: UInt64
-        /// Stale near hits in a million, by the samples; nil: there are no samples.
+        /// The estimated number of stale near-cache hits per million, or nil if there are no samples.
         public var nearStalePPM: Double? { nearSamples == 0 ? nil : Double(nearStale) * 1_000_000 / Double(nearSamples) }
-        /// Reads answered by this peer's store.
+        /// The number of reads served by this peer's store.
         public var ownHits: UInt64
-        /// Reads answered by another peer, which may have loaded the value for that. ``loads`` divided by the reads, both added up over all
-        /// peers, is the share of reads that ran a loader.
+        /// The number of reads served by another peer, including reads for which that peer ran the loader. To get the fraction of reads
+        /// that ran a loader, divide ``loads`` by all reads, summing both over all peers.
         public var peerHits: UInt64
-        /// Reads that were loaded here or had no value. Those that threw are counted nowhere.
+        /// The number of reads that loaded their value on this peer or found none. Reads that threw are neither hits nor misses.
         public var misses: UInt64
-        /// Loader calls on this peer.
+        /// The number of loader calls on this peer.
         public var loads: UInt64
-        /// Loader calls that threw.
+        /// The number of loader calls that threw.
         public var loadErrors: UInt64
-        /// Callers that shared another's load.
+        /// The number of callers that waited for a load that another caller had started.
         public var coalescedWaits: UInt64
-        /// Loads here because no holder answered; not stored.
+        /// The number of loads that ran locally because no replica responded. Their results were not stored.
         public var fallbackLoads: UInt64
-        /// Reads that failed with `.overloaded`, as `limits.loadsMax` loaders ran on this peer or 65,536 callers waited for the same.
+        /// The number of reads that threw `.overloaded` because `limits.loadsMax` was reached or 65,536 callers were waiting for one load.
         public var loadsRefused: UInt64
-        /// Loads that run now and whose callers have not given up.
+        /// The number of running loads whose callers are still waiting.
         public var loadsRunning: Int
-        /// Reads of other peers that this peer answered.
+        /// The number of reads that this peer served for other peers.
         public var served: UInt64
-        /// Calls of `set`.
+        /// The number of `set` calls.
         public var sets: UInt64
-        /// Calls of `remove`.
+        /// The number of `remove` calls.
         public var removes: UInt64
-        /// Entries in this peer's store.
+        /// The number of this cache's entries in this peer's store.
         public var entries: Int
-        /// Their bytes, overhead included.
+        /// The size of this cache's entries in bytes, including overhead.
         public var bytes: Int
     }
 
-    /// Another region, to which this peer reports its writes.
+    /// The state of the link to a remote region, to which this peer reports its writes.
     public struct Region: Sendable, Hashable, Codable {
-        /// As in ``CachePeerConfiguration/otherRegions``.
+        /// The region's name in ``CachePeerConfiguration/otherRegions``.
         public var name: String
-        /// Whether the region has answered within the last seconds.
+        /// Whether the region has responded within the last few seconds.
         public var isReached: Bool
-        /// Age of the oldest write that the region has not confirmed, in milliseconds; 0: there is none. The region may still hold values
-        /// that were replaced here within that time.
+        /// The age of the oldest write that the region has not acknowledged, in milliseconds, or 0 if there is none. The region may still
+        /// serve values that were replaced here during that time.
         public var behindMilliseconds: Int64
-        /// Written keys that this peer still has to report to the region.
+        /// The number of written keys that this peer has yet to report to the region.
         public var keysWaiting: Int
     }
 
-    /// This peer's id.
+    /// This peer's ID.
     public var id: String
     /// The cluster's name.
     public var cluster: String
-    /// The member list, in id order, departed members included.
+    /// The members, sorted by ID, including those that have left or died.
     public var members: [Member]
-    /// Members that hold slots, this one included.
+    /// The number of members that hold slots, including this peer.
     public var memberCount: Int
-    /// The placement's digest: equal on peers that agree.
+    /// A digest of the placement. Peers that agree on the placement have the same digest.
     public var placementDigest: UInt64
-    /// The caches by name.
+    /// The counters of each cache, keyed by its name.
     public var caches: [String: Cache]
-    /// Bytes the store holds, overhead included.
+    /// The size of the store's contents in bytes, including overhead.
     public var storeBytes: Int
     /// The store's limit in bytes.
     public var storeBytesMax: Int
-    /// Entries in the store, all caches.
+    /// The number of entries in the store, across all caches.
     public var entries: Int
-    /// Entries dropped for room.
+    /// The number of entries that were evicted to free memory.
     public var evictions: UInt64
-    /// Entries dropped because their time was over.
+    /// The number of entries that were dropped because they had expired.
     public var expiries: UInt64
-    /// Near copies.
+    /// The number of near-cache entries.
     public var nearEntries: Int
-    /// Messages to other processes that near copies of this peer's keys are outdated.
+    /// The number of near-cache invalidations that this peer has sent to other processes.
     public var invalidationsSent: UInt64
-    /// Such messages that this peer received.
+    /// The number of near-cache invalidations that this peer has received.
     public var invalidationsReceived: UInt64
-    /// How often it noticed that such a message was lost. It then uses none of its near copies from that owner.
+    /// The number of times that this peer detected a lost invalidation and stopped using its near-cache entries from that owner.
     public var invalidationGaps: UInt64
-    /// Keys whose near copies elsewhere were dropped because this peer had no room to note who has them.
+    /// The number of keys that were invalidated in other near caches because this peer had no room to track who caches them.
     public var sharersDisplaced: UInt64
-    /// Writes of this process that their owner, another peer, has confirmed and not copied to the other holders yet.
+    /// The number of this process's writes that a remote owner has acknowledged but not yet replicated.
     public var journalEntries: Int
-    /// Such writes that this process had no room to remember, or could not report to the successor of a dead owner. An older value may come
-    /// back for these keys.
+    /// The number of unreplicated writes that this process had no room to track, or could not report to a dead owner's successor. An older
+    /// value may reappear for their keys.
     public var journalOverflows: UInt64
-    /// Slots that this peer takes over and has not fetched completely.
+    /// The number of slots that this peer is taking over and has not finished fetching.
     public var slotsUnsettled: Int
-    /// Slots that it no longer holds and keeps until the new owner has fetched them.
+    /// The number of slots that have moved away from this peer, but whose data it keeps until the new owner has fetched it.
     public var slotsOwed: Int
-    /// Slots of which another holder missed a write and has not been told so yet. After that, they count among that holder's
-    /// ``slotsUnsettled``.
+    /// The number of slots in which another replica has missed a write and has not been notified yet. Once it is, they count towards that
+    /// replica's ``slotsUnsettled``.
     public var slotsDirty: Int
-    /// Slots of strict caches on which this peer does not vote yet.
+    /// The number of slots for which this peer does not vote in strict caches yet.
     public var slotsSilent: Int
-    /// Loaders that run now, of all caches, also those whose callers have given up: at most `limits.loadsMax`.
+    /// The number of running loaders in all caches, including those whose callers have given up. It never exceeds `limits.loadsMax`.
     public var loadersRunning: Int
-    /// The other regions, by name; nil: the snapshot was encoded by a version of PeerCache without regions.
+    /// The other regions, sorted by name, or nil if the snapshot was encoded by a version of PeerCache without regions.
     public var regions: [Region]?
-    /// Calls to other peers.
+    /// The number of requests sent to other peers.
     public var peerRequests: UInt64
-    /// Calls to other peers without an answer.
+    /// The number of requests to other peers that received no response.
     public var peerErrors: UInt64
 }
 
-/// Whether this peer takes part in its cluster, as far as it knows that.
+/// Whether a peer has joined its cluster and is ready to serve, as far as it knows.
 ///
-/// If a peer has tried the addresses of its discovery (for at most ten seconds) and found nobody, it is ready, alone. With `.dns` it also
-/// waits until DNS has its own address, as name servers may not know yet which other peers have just started. If DNS never has that
-/// address, or does not know the names of `discovery`, the peer is ready after 40 seconds. The peer is not ready while discovery fails in
-/// another way, or while a peer at one of the addresses has another `cluster`, another `security`, or a clock that is far off. Let a deploy
-/// wait until the new peer is ready before it stops the next one: then no keys are lost.
+/// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, it also waits
+/// until DNS lists its own address, because name servers may not know about other recently started peers either. If DNS never lists that
+/// address, or does not know the names in `discovery`, the peer becomes ready after 40 seconds. It stays unready while discovery fails in
+/// any other way, or while a discovered peer has a different `cluster`, a different `security` setting or a large clock skew. To lose no
+/// keys in a deploy, wait until each new peer is ready before you stop the next old one.
 ///
-/// If a peer has lost the connection to a member that holds slots, it is not ready until the connection is back or the member is dropped
-/// (ten seconds for a vanished host). Nor is it ready while there are too few peers for its strict caches, or while it takes over the keys
-/// of a dead peer. After a peer has died, all others can be unready at once. So use this for startup probes, and not to decide which
-/// instances get requests.
+/// A peer that loses its connection to a member with slots is unready until it reconnects or the member is removed, which takes ten seconds
+/// for a vanished host. It is also unready while there are too few peers for its strict caches, and while it takes over a dead peer's keys.
+/// All peers can therefore be unready at once after one dies, so use readiness for startup probes and not to route requests.
 public struct PeerReadiness: Sendable, Hashable, Codable {
-    /// Whether the peer takes part: there are no ``reasons`` against it.
+    /// Whether the peer is ready, which is the case if ``reasons`` is empty.
     public var isReady: Bool
-    /// Why it is not ready, for people.
+    /// Human-readable reasons why the peer is not ready.
     public var reasons: [String]
 }
 
 extension CachePeer {
-    /// What this peer knows and counts now. O(members + slots); for dashboards and tests.
+    /// Returns this peer's current view of the cluster and its counters, for dashboards and tests. Takes O(members + slots) time.
     public func snapshot() -> PeerSnapshot {
         let routing = cluster.routing, memory = engine.store.memory, view = routing.view
         let owned = routing.placement.slotCounts(rank: 0), slots = engine.replicator.counts
@@ -175,8 +174,7 @@ extension CachePeer {
             peerErrors: cluster.counters.value(.peerErrors))
     }
 
-    /// Whether this peer takes part: it runs, it is connected to every member that holds slots, and it has fetched the values of its own
-    /// slots.
+    /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
     public var readiness: PeerReadiness {
         var reasons: [String] = []
         let phase = cluster.life.now, routing = cluster.routing

@@ -1,18 +1,19 @@
 internal import NIOCore
 
 extension CachePeer {
-    /// Runs tasks on an event loop of the peer: with few calls in flight, calls to other peers then take less time, as their answers wake no second
-    /// thread.
+    /// An executor that runs tasks on one of the peer's event loops. With few calls in flight, it reduces the latency of calls to other
+    /// peers, because a response does not have to wake a second thread.
     ///
     /// ```swift
     /// let user = try await withTaskExecutorPreference(peer.taskExecutor) { try await users.get(id) }
     /// ```
     ///
-    /// Only for code that never blocks its thread and computes little: whatever else uses the same event loop waits meanwhile, other peers' requests
-    /// included (<doc:Inside#Calls-without-a-change-of-threads>). Each use of this property gives the next event loop.
+    /// Use it only for code that never blocks and computes little, because everything else on that event loop has to wait, including
+    /// requests from other peers (<doc:Inside#Calls-without-a-change-of-threads>). Each access returns an executor for the next event loop.
     public var taskExecutor: any TaskExecutor { EventLoopExecutor(eventLoop: configuration.eventLoopGroup.next()) }
 }
 
+/// The executor behind ``CachePeer/taskExecutor``, which runs the jobs of Swift tasks on an event loop.
 private final class EventLoopExecutor: TaskExecutor {
     private let eventLoop: any EventLoop
 

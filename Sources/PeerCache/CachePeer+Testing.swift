@@ -1,13 +1,13 @@
 package import PeerCacheEngine
 
-/// For the product PeerCacheTesting.
+/// Hooks for `PeerCacheTesting`.
 extension CachePeer {
-    /// - Parameter clock: what entries live by.
+    /// Creates a peer whose entries expire according to `clock`.
     package convenience init(configuration: CachePeerConfiguration, clock: ClusterClock) throws {
         try self.init(configuration: configuration, me: .random(), clock: clock)
     }
 
-    /// Makes a peer that nobody has run take part, without network: it holds all keys. A later ``run()`` only waits for its end.
+    /// Starts a new peer as a single node that owns all keys and uses no network. A later ``run()`` only waits for it to stop.
     package func beginAlone() {
         var record = MemberRecord(id: cluster.me, address: PeerAddress(host: configuration.bind.host, port: 0))
         record.name = configuration.identity.name
@@ -29,30 +29,30 @@ extension CachePeer {
         }
     }
 
-    /// To be called when the clock was moved forwards: drops what is over, and ends loads that take too long. False: the peer is gone.
+    /// A closure to call after advancing the clock. It expires entries and times out loads, and returns false if the peer is gone.
     package var clockWatcher: @Sendable () -> Bool {
         { [weak engine] in
-            // Their lives are told by the system's clock. Not `suspect`: for all slots that takes a debug build ten milliseconds.
+            // Near-cache entries expire by the system clock, so clear them. Using `suspect` on all slots would take 10 ms in a debug build.
             engine?.coherence.near.removeAll()
             return engine?.tickLocally() != nil
         }
     }
 
-    /// As if the process had been killed. Cancel ``run()`` afterwards.
+    /// Simulates a crash of the process. Cancel ``run()`` afterwards.
     package func kill() {
         cluster.life.kill()
         transport.die()
     }
 
-    /// Cuts this peer off from those at these addresses; call it at both ends. Empty: from nobody.
+    /// Partitions this peer from the peers at `addresses`. Call it on both sides. An empty list heals the partition.
     package func cutOff(from addresses: [String]) { transport.cutOff(from: Set(addresses.compactMap { PeerAddress($0) })) }
 
-    /// ``run()`` has got so far that others are being looked for.
+    /// Whether ``run()`` has started the search for other peers.
     package var hasStarted: Bool { cluster.life.transport != nil }
 
     package var isObserver: Bool { cluster.isObserver }
 
-    /// Ids of the members that are believed to be there, and the digest of the placement: equal on peers that agree.
+    /// The IDs of the members that this peer considers present, and its placement digest. Both are equal on peers that have converged.
     package var membersPresent: (ids: Set<String>, digest: UInt64) {
         let routing = cluster.routing
         return (Set((routing.view?.members ?? []).filter(\.status.isPresent).map(\.record.id.description)), routing.digest)

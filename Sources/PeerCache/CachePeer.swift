@@ -1,3 +1,7 @@
+// The public API of PeerCache. An application creates one `CachePeer` per process, runs it as a service, and asks it for typed `Cache` and
+// `Everywhere` handles. This module validates the configuration, encodes keys and values, and connects the engine in `PeerCacheEngine` to
+// strict caches, the tier, regions, metrics and the admin port. It also provides `ByteCache`, the untyped API behind the adapters.
+
 package import PeerCacheEngine
 public import NIOCore
 public import ServiceLifecycle
@@ -5,16 +9,16 @@ internal import PeerCacheQuorum
 internal import PeerCacheRegions
 internal import PeerCacheTier
 
-/// One peer of the cluster: this process's part of every cache.
+/// This process's member of the cluster. It creates cache handles, stores a share of every cache, and serves requests from other peers.
 ///
-/// Give it to a `ServiceGroup`, before the servers that use its caches, or call ``run()`` in a task of your own, and ``stop()`` at the
-/// end. Several peers can live in one process.
+/// Add the peer to a `ServiceGroup` before the servers that use its caches. Alternatively, call ``run()`` in your own task and ``stop()``
+/// at shutdown. A process can run several peers.
 public final class CachePeer: Service, Sendable {
     let configuration: CachePeerConfiguration
     let hashKey: HashKey
     let engine: Engine
     let voters: VoterDriver
-    /// Nil if there is no tier, or if this peer is an observer. The same holds for the regions.
+    /// `tier` and `regions` are nil if they are not configured or if this peer is an observer.
     let tier: Tier?
     let regions: Regions?
     let everywhereValues: EverywhereValues
@@ -23,24 +27,24 @@ public final class CachePeer: Service, Sendable {
     let usage = UsageToken()
     let metrics: PeerMetrics
     package var cluster: Cluster { engine.cluster }
-    /// Another one when the peer takes a new id.
+    /// Replaced whenever the peer takes a new ID.
     let identity: Lock<Identity>
-    /// The number of refused loads that has been logged for each cache, and when that was last done.
+    /// The number of refused loads that has been logged for each cache, and the time of the last warning.
     let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
-    /// Draws a new id.
+    /// Generates a new peer ID.
     let draw: @Sendable () -> PeerID
 
-    /// What belongs to one id of the peer. The streams keep one element: what happens twice before it has been handled is handled once.
+    /// The state that belongs to one peer ID. Each stream buffers one element, so repeated signals are coalesced until they are handled.
     struct Identity: Sendable {
         let transport: PeerTransport
-        /// Others had declared this peer dead, and it has refuted that.
+        /// Signals that other peers had declared this peer dead, and that it has refuted this.
         let returns: AsyncStream<Void>
-        /// Another process has this peer's id.
+        /// Signals that another process uses this peer's ID.
         let duplicates: AsyncStream<Void>
     }
 
-    /// Checks the configuration; opens nothing.
-    /// - Throws: `.invalidConfiguration`, with the property, its value and what to write instead.
+    /// Validates the configuration and creates a peer. No sockets are opened until the peer runs.
+    /// - Throws: `.invalidConfiguration`, with a message that names the property, its value and the allowed values.
     public convenience init(configuration: CachePeerConfiguration) throws { try self.init(configuration: configuration, me: .random()) }
 
     init(
@@ -119,30 +123,29 @@ public final class CachePeer: Service, Sendable {
 
     deinit { engine.caches.close() }
 
-    /// This peer's id: 32 hexadecimal digits, new at every start; another one after ``PeerEvent/duplicateIdentity(old:new:)``.
+    /// This peer's ID, as 32 hexadecimal digits. It changes at every start and after ``PeerEvent/duplicateIdentity(old:new:)``.
     public var id: String { cluster.me.description }
 
-    /// The address that other peers dial, as `host:port`; nil until the peer listens, and always nil for an observer. If `bind.port` is 0,
-    /// the port changes when the peer draws a new id.
+    /// The address that other peers connect to, as `host:port`. It is nil until the peer is listening, and always nil for an observer. If
+    /// `bind.port` is 0, the port changes when the peer takes a new ID.
     public var address: String? { transport.view.flatMap { $0.member(cluster.me)?.record.address.description } }
 
     var transport: PeerTransport { identity.withLock { $0.transport } }
 
-    /// A cache by its name: a typed handle, the same one for the same name and types. The loader runs on the peer that owns the key; nil from
-    /// it means that the key does not exist. Without a loader a miss is nil.
+    /// Registers a cache and returns a typed handle to it. Calls with the same name and types return the same cache, and the options and
+    /// loader of the first call stay in effect.
     ///
-    /// Register strict caches on all peers. If a peer has not registered a fast cache, it keeps its share of the values all the same, and
-    /// the peer that asks for a missing value loads it. If the options are invalid, ``run()`` and the cache's throwing operations throw
-    /// `.invalidConfiguration`. If the name is registered with other types, these operations throw `.incompatibleCache`. The first
-    /// registration's options and loader stay.
+    /// Register strict caches on all peers. A peer that has not registered a primary-backup cache still stores its share of the values, and
+    /// the requesting peer loads the missing ones. If the options are invalid, ``run()`` and the cache's throwing operations throw
+    /// `.invalidConfiguration`. If the name is already registered with other types, those operations throw `.incompatibleCache`.
     ///
     /// - Parameters:
-    ///   - name: 1...128 bytes of UTF-8.
-    ///   - key: the type of the keys.
-    ///   - value: the type of the values.
-    ///   - codec: how values travel and are stored.
-    ///   - options: how the cache behaves.
-    ///   - loader: finds the value of a key.
+    ///   - name: The name of the cache, 1...128 bytes of UTF-8.
+    ///   - key: The key type.
+    ///   - value: The value type.
+    ///   - codec: The codec that encodes values for storage and transfer.
+    ///   - options: The cache's expiry, replication and loading settings.
+    ///   - loader: Loads a value on the key's owner, or returns nil if the key does not exist. Without a loader, a miss returns nil.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> Value?)? = nil
@@ -154,9 +157,9 @@ public final class CachePeer: Service, Sendable {
             })
     }
 
-    /// A cache whose loader returns a ``Loaded``, which also says how long and whether to store the value. The loader gets the old value,
-    /// or nil if there is none; if the data source says "not modified", return the old value. The other parameters are those of a cache
-    /// with a plain loader.
+    /// Registers a cache whose loader returns a ``Loaded``, which says whether and for how long to store the value. The loader receives the
+    /// old value, or nil if there is none. Return the old value if the data source reports "not modified". The other parameters are the
+    /// same as with a plain loader.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
@@ -164,17 +167,17 @@ public final class CachePeer: Service, Sendable {
         register(name, codec, options, ErasedLoader(tagNames(name), codec, comparesOld: true, decides: true, loader))
     }
 
-    /// A cache whose loader takes many keys at once, for a query like `WHERE id IN (…)`. Otherwise as the cache of a loader for one key.
+    /// Registers a cache whose loader takes many keys at once, for queries like `WHERE id IN (…)`. It is otherwise like any other cache.
     ///
-    /// Keys that are wanted within about a millisecond share one call. An error counts for all of its keys.
+    /// Keys that miss within about a millisecond of each other share one loader call. If the loader throws, all keys in the batch fail.
     /// - Parameters:
-    ///   - name: 1...128 bytes of UTF-8.
-    ///   - key: the type of the keys.
-    ///   - value: the type of the values.
-    ///   - codec: how values travel and are stored.
-    ///   - options: how the cache behaves.
-    ///   - batch: the most keys in one call; clamped to 1...10,000. A `getMany` sends up to 1,024 keys at a time to each owner.
-    ///   - loader: finds the values of the keys. If a key is not in its result, that key has no value.
+    ///   - name: The name of the cache, 1...128 bytes of UTF-8.
+    ///   - key: The key type.
+    ///   - value: The value type.
+    ///   - codec: The codec that encodes values for storage and transfer.
+    ///   - options: The cache's expiry, replication and loading settings.
+    ///   - batch: The maximum number of keys per call, clamped to 1...10,000. `getMany` sends each owner up to 1,024 keys at a time.
+    ///   - loader: Loads the values of the keys. A key that is omitted from the result has no value.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(), batch: Int,
         loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
@@ -199,7 +202,7 @@ public final class CachePeer: Service, Sendable {
 }
 
 extension CachePeer {
-    /// A cache of any `Codable` value, as JSON. Raw bytes, strings and buffers have overloads of their own, without a codec.
+    /// Registers a cache that stores `Codable` values as JSON. Bytes, strings and buffers have their own overloads, which do not use JSON.
     public func cache<Key: CacheKey, Value: Codable & Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> Value?)? = nil
@@ -207,7 +210,7 @@ extension CachePeer {
         cache(name, key: key, value: value, codec: .json, options: options, loader: loader)
     }
 
-    /// A cache of raw bytes.
+    /// Registers a cache that stores raw bytes.
     public func cache<Key: CacheKey>(
         _ name: String, key: Key.Type, value: [UInt8].Type, options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> [UInt8]?)? = nil
@@ -215,7 +218,7 @@ extension CachePeer {
         cache(name, key: key, value: value, codec: .bytes, options: options, loader: loader)
     }
 
-    /// A cache of text, kept as UTF-8.
+    /// Registers a cache that stores strings as UTF-8.
     public func cache<Key: CacheKey>(
         _ name: String, key: Key.Type, value: String.Type, options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> String?)? = nil
@@ -223,7 +226,7 @@ extension CachePeer {
         cache(name, key: key, value: value, codec: .utf8, options: options, loader: loader)
     }
 
-    /// A cache of buffers.
+    /// Registers a cache that stores the readable bytes of buffers.
     public func cache<Key: CacheKey>(
         _ name: String, key: Key.Type, value: ByteBuffer.Type, options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> ByteBuffer?)? = nil
@@ -233,7 +236,7 @@ extension CachePeer {
 }
 
 extension PeerID {
-    /// 128 random bits.
+    /// Returns a random, nonzero 128-bit ID.
     static func random() -> PeerID {
         PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max))
     }

@@ -9,11 +9,11 @@ internal import Foundation
 extension CachePeerConfiguration {
     private static let developmentPeersMax = 8
 
-    /// For development: instances of one program on this machine find each other, and nothing else has to be set.
+    /// Returns a development configuration in which the instances of a program on this machine find each other without further setup.
     ///
     /// Up to eight instances listen on 127.0.0.1. The cluster's name determines eight ports between 17600 and 17999, and each instance
     /// takes the first free one. Other machines cannot join, so no secret is needed.
-    /// - Parameter cluster: nil: the program's name, so that other programs have clusters of their own.
+    /// - Parameter cluster: The cluster's name. Defaults to the program's name, so that different programs form separate clusters.
     public static func development(cluster: String? = nil) -> CachePeerConfiguration {
         let cluster = cluster ?? ProcessInfo.processInfo.processName
         var configuration = CachePeerConfiguration(cluster: cluster)

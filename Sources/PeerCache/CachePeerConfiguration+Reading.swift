@@ -10,24 +10,23 @@ internal import Foundation
 #endif
 
 extension CachePeerConfiguration {
-    /// Settings of the program, by swift-configuration: from environment variables, files, or what else its providers read.
+    /// Reads the configuration through swift-configuration, from environment variables, files or any other provider.
     ///
-    /// The keys are those of `peercache-node`, below `peercache`: its option `--secret-file` is the key `peercache.secretFile`, which
-    /// environment variables have as `PEERCACHE_SECRET_FILE`. What is missing or empty has its default.
+    /// The keys are the options of `peercache-node`, prefixed with `peercache`. For example, `--secret-file` is the key
+    /// `peercache.secretFile` and the environment variable `PEERCACHE_SECRET_FILE`. Missing or empty settings keep their defaults.
     ///
-    /// - `bind`, `advertise`, `admin`: `HOST:PORT`. `peers`: these with commas between, or a list. `dns`: `NAME:PORT`, or the name of an SRV record.
-    /// - `secret`, `adminToken`: 16 bytes or more without white space. White space around them does not count. `secretFile` and
-    ///   `adminTokenFile` name files that contain them, and take precedence.
+    /// - `bind`, `advertise`, `admin`: `HOST:PORT`. `peers`: a list of such addresses. `dns`: `NAME:PORT`, or the name of an SRV record.
+    /// - `secret`, `adminToken`: at least 16 bytes without whitespace. Surrounding whitespace is ignored. `secretFile` and `adminTokenFile`
+    ///   name files that contain them, and take precedence.
     /// - `acceptedSecret`, `hashKey`, and their `…File` forms: used to rotate the secret. See <doc:Node#Rotating-the-secret>.
-    /// - `tlsCertificate`, `tlsKey`, `tlsRoots`: paths. `tlsNames`: names with commas between, or a list.
-    /// - `memory`, `valueMax`: amounts such as `128MB`, `256Mi` or `0.5GB`, or a number of bytes.
+    /// - `tlsCertificate`, `tlsKey`, `tlsRoots`: file paths. `tlsNames`: a list of names.
+    /// - `memory`, `valueMax`: sizes such as `128MB`, `256Mi` or `0.5GB`, or a number of bytes.
     /// - `role`: `peer`, or `proxy` for ``Role/observer``. `minimumPeers`: 1...65,535.
-    /// - `cluster` (default: peercache), `name`, `zone`, `region`: texts. `otherRegion`: `NAME=HOST:PORT`, with commas between. `tier`: the URL of a Redis.
+    /// - `cluster` (default `peercache`), `name`, `zone`, `region`: strings. `otherRegion`: `NAME=HOST:PORT,…`. `tier`: a Redis URL.
     ///
-    /// Unknown `PEERCACHE_` variables in the process's environment are logged as warnings.
+    /// A list can be a comma-separated string. Unknown `PEERCACHE_` variables in the process's environment are logged as warnings.
     ///
-    /// - Throws: ``PeerCacheError/Code/invalidConfiguration`` if a setting cannot be read. The message names the setting, what it holds,
-    ///   and what to use.
+    /// - Throws: ``PeerCacheError/Code/invalidConfiguration`` for an invalid setting. The message names it, its value and the fix.
     public init(reading config: ConfigReader) throws(PeerCacheError) { try self.init(reading: config, logger: Logger(label: "peercache")) }
 
     /// Reads the settings like ``init(reading:)``. Warnings about them go to `logger`, which also becomes the peer's ``logger``.
@@ -76,7 +75,7 @@ extension CachePeerConfiguration {
             }
         }
         security = certificates ?? secret.map { .sharedSecret($0, accepting: accepted.map { [$0] } ?? []) }
-        // With TLS the secret still decides which peer owns which key, so that clients cannot choose keys that all belong to one peer.
+        // With TLS, the secret still keys the placement hash, so that clients cannot choose keys that all belong to one peer.
         hashKey = (explicitHashKey ?? (certificates == nil ? nil : secret)).map { Array($0.utf8) }
     }
 }
@@ -102,7 +101,7 @@ extension Settings {
                 for address in addresses { _ = try endpoint(address, of: "peers", advice: advice) }
                 return .peers(addresses)
             case (nil, let name?):
-                // An SRV record has the ports.
+                // Names that begin with an underscore are SRV records, which include the port.
                 if name.hasPrefix("_") {
                     guard name.utf8.count <= 253, PeerAddress.isHost(name) else {
                         throw wrong("dns", "write the name of an SRV record without a port, in at most 253 bytes")
@@ -116,7 +115,7 @@ extension Settings {
         }
     }
 
-    /// Nil: no setting asks for TLS.
+    /// The mutual TLS settings, or nil if none is set.
     fileprivate var certificates: CachePeerConfiguration.Security? {
         get throws(PeerCacheError) {
             let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"], given = names.compactMap { text($0) }
@@ -132,7 +131,7 @@ extension Settings {
         }
     }
 
-    /// Regions with one or more addresses each: `us=a:7600,b:7600,ap=c:7600`.
+    /// The other regions, parsed from a list with one or more addresses per region, such as `us=a:7600,b:7600,ap=c:7600`.
     fileprivate var otherRegions: [String: CachePeerConfiguration.Discovery] {
         get throws(PeerCacheError) {
             var addresses: [String: [String]] = [:], name = ""

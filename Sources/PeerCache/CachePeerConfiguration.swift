@@ -4,126 +4,125 @@ public import NIOCore
 internal import NIOPosix
 internal import PeerCacheEngine
 
-/// Settings of a ``CachePeer``. Every property has a default; if a setting is invalid, `CachePeer.init` throws an error with the reason.
+/// The settings of a ``CachePeer``. Only the cluster's name is required. `CachePeer.init` throws an error if a setting is invalid.
 public struct CachePeerConfiguration: Sendable {
-    /// Name of the cluster, 1...128 bytes of UTF-8. Peers of other clusters are refused.
+    /// The name of the cluster, 1...128 bytes of UTF-8. Peers with a different cluster name are rejected.
     public var cluster: String
 
-    /// Whether this process holds a share of the keys. Default: `.peer`, it does.
+    /// Whether this process stores a share of the keys or only uses the caches. Defaults to `.peer`.
     public var role = Role.peer
 
-    /// Where to listen. Default: 127.0.0.1, port 7600. Port 0 lets the system choose.
+    /// The address to listen on. Defaults to 127.0.0.1, port 7600. Port 0 lets the system choose a port.
     public var bind = Endpoint(host: "127.0.0.1", port: 7600)
-    /// Further ports that are tried when that one is taken.
+    /// The number of following ports to try if `bind.port` is in use.
     var morePorts: UInt16 = 0
 
-    /// The address at which other peers reach this one; not a wildcard address. Port 0 stands for the port at which the peer listens. If it
-    /// is nil, the peer advertises the address at which it listens or, if that is a wildcard, the address from which it reaches the others.
-    /// That address is provisional until the peer has found another one: see <doc:Platforms#IPv6>.
+    /// The address at which other peers reach this one. It must not be a wildcard, and port 0 stands for the listening port. If nil, the
+    /// peer advertises its listening address or, if that is a wildcard, the local address from which it reaches the other peers. That
+    /// address is provisional until the peer has found another peer (<doc:Platforms#IPv6>).
     public var advertise: Endpoint?
 
-    /// How to find the first peers. Default `.none`: alone until another peer dials this one.
+    /// How this peer finds its first peers. Defaults to `.none`, so it runs alone until another peer connects to it.
     public var discovery = Discovery.none
 
-    /// Who may join. Needed unless `bind` is a loopback address: `.sharedSecret`, `.mutualTLS` or `.insecure`.
+    /// How peers authenticate: `.sharedSecret`, `.mutualTLS` or `.insecure`. Required unless `bind` is a loopback address.
     public var security: Security?
 
-    /// Without effect: peers with a shared secret always encrypt what they say to each other.
+    /// Has no effect, because peers with a shared secret always encrypt their traffic.
     @available(*, deprecated, message: "peers with a shared secret always encrypt what they say to each other")
     public var allowsPlainFrames = true
 
-    /// Decides, with the cache's name, which peer holds which key. 16 bytes or more, equal on all peers. Nil: the secret's UTF-8.
+    /// The secret that, together with a cache's name, determines which peer owns each key. It must be at least 16 bytes long and the same
+    /// on all peers. If nil, the UTF-8 of the shared secret is used.
     ///
-    /// Set it before you change the secret, to the UTF-8 of the first secret that the cluster used, and keep it: the places of the keys
-    /// must not change with the secret. Peers with different values refuse each other. They report that they are ready all the same, but do
-    /// not see each other's writes.
+    /// Key placement must not change with the shared secret. Before you rotate it, set this permanently to the UTF-8 of the cluster's first
+    /// secret. Peers with different hash keys reject each other. They still report that they are ready, but do not see each other's writes.
     public var hashKey: [UInt8]?
 
-    /// What the library may hold. At least 2 MiB, at most what the machine has and a container's limit allows. Default 64 MiB.
+    /// The peer's memory budget, from 2 MiB up to the memory of the machine or its container. Defaults to 64 MiB.
     ///
-    /// Three quarters are for the store, overhead included; an eighth is for near copies, by their encoded size, and for the notes on other
-    /// peers' near copies; the last eighth is for the buffers of connections. Each buffer has a bound of its own: a sixteenth of `memory`,
-    /// two of the largest values, or 1 MiB, whichever is most. If many peers stop reading from their connections, the buffers can therefore
-    /// take more than their eighth. The process needs more than `memory`: some 30 MiB for code and tables, and room for large values on
-    /// their way.
+    /// Three quarters go to the store, including overhead. One eighth goes to the near cache, measured by encoded size, and to tracking
+    /// other peers' near-cache entries. The last eighth goes to connection buffers. Each buffer has its own limit, which is the largest of
+    /// 1 MiB, two maximum-size values and a sixteenth of `memory`, so the buffers can exceed their share if many peers stop reading. In
+    /// addition to `memory`, the process needs about 30 MiB for code and tables, plus room for large values in transit.
     public var memory = ByteCount.megabytes(64)
 
-    /// Which entries are dropped when the memory is full. Need not be equal on all peers. Default `.tinyLFU`.
+    /// The policy that chooses entries to evict when memory is full. It may differ between peers. Defaults to `.tinyLFU`.
     public var eviction = EvictionPolicy.tinyLFU
 
-    /// Advice that is neither shown on this peer's admin page nor logged by it. Default: empty, so all advice is given.
+    /// The advice that this peer neither logs nor shows on its admin page. Empty by default.
     public var silencedAdvice: Set<Advice> = []
 
-    /// Bounds that protect this peer.
+    /// The resource limits that protect this peer from overload.
     public var limits = Limits()
     package var names = Names()
 
-    /// What this peer tells the others about itself.
+    /// The name, location and weight that this peer announces to the other peers.
     public var identity = Identity()
-    /// The highest version that it says to speak; tests play an earlier one.
+    /// The highest protocol version that this peer announces. Tests lower it to simulate an older release.
     var versionHigh = MemberRecord.exactTags
 
-    /// How long a call waits for another peer's answer, 10 ms...60 s; one that may load waits longer (`CacheOptions.loadTimeout`). Also how long
-    /// operations wait for a peer that starts. Default 2 s.
+    /// How long a call waits for a response from another peer or for this peer to start, 10 ms...60 s. Defaults to 2 s. A call that may run
+    /// a loader waits longer (`CacheOptions.loadTimeout`).
     public var requestTimeout: Duration = .seconds(2)
 
-    /// How soon a silent peer is declared dead. Killed processes are noticed within a second either way. Default `.standard`.
+    /// How quickly an unresponsive peer is declared dead. A killed process is always detected within a second. Defaults to `.standard`.
     public var failureDetection = FailureDetection.standard
 
-    /// How long a peer that has lost contact with the majority of its cluster waits before it continues without those members,
-    /// 0...24 h. The time starts when the last of them has been declared dead.
+    /// How long a peer that has lost contact with the majority of its cluster waits before it continues without those members, 0...24 h.
+    /// The time starts when the last of them has been declared dead. Defaults to 30 s.
     ///
-    /// Until then the peer accepts no writes and reports no misses for the keys that it owns, because the majority may be running behind
-    /// a network partition. Members that have left, or whose processes are known to have crashed, are not waited for. Default 30 s.
+    /// Until then, the peer accepts no writes and reports no misses for the keys that it owns, because the majority may be running behind a
+    /// network partition. It does not wait for members that have left or are known to have crashed.
     public var isolationTimeout: Duration = .seconds(30)
 
-    /// How long a graceful shutdown goes on answering after it has told the others that it leaves, 0...5 min. Default 500 ms.
+    /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.
     public var leaveGrace: Duration = .milliseconds(500)
 
-    /// The longest time that a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. With zero, the values that
-    /// only this peer holds are lost. Keep it, with `leaveGrace`, below the time after which the system kills the process. Default 20 s.
+    /// How long a graceful shutdown waits for other peers to fetch this peer's keys, 0...10 min. Defaults to 20 s. With zero, values that
+    /// only this peer stores are lost. Keep this timeout plus `leaveGrace` below the time after which the system kills the process.
     public var handOverTimeout: Duration = .seconds(20)
 
-    /// How many bytes a second this peer may fetch from others when it takes over keys, 64 KiB...16 GiB. More is faster and disturbs
-    /// requests more. Default 32 MiB.
+    /// The number of bytes per second that this peer may fetch when it takes over keys, 64 KiB...16 GiB. A higher rate finishes sooner but
+    /// slows other requests more. Defaults to 32 MiB.
     public var transferRate = ByteCount.megabytes(32)
 
-    /// How many peers of a new cluster must see each other before its strict caches (`CacheOptions.readFrom`) begin to work, 1...65,535.
-    /// Strict caches need this setting. Use more than half of the peers that are started first, so that no part of them takes itself for a
-    /// new cluster. Equal on all peers.
+    /// The number of peers that must find each other before a new cluster's strict caches (`CacheOptions.readFrom`) become available,
+    /// 1...65,535. Strict caches require this setting, and it must be the same on all peers. Use more than half of the initial peers, so
+    /// that no minority can mistake itself for a new cluster.
     public var minimumPeers: Int?
 
-    /// If a strict cache loses so many voters for good that no quorum is left, reads and writes of their keys throw. After this time, 1
-    /// s...24 h, the keys begin anew, empty. Reads may then be outdated if the lost voters are alive behind a partition. Default nil:
-    /// never.
+    /// How long keys of a strict cache stay unavailable after a permanent loss of quorum before they are reset to empty, 1 s...24 h. Until
+    /// then, their reads and writes throw. After a reset, reads can be stale if the lost voters are still running behind a partition.
+    /// Defaults to nil, which never resets.
     public var strictResetAfter: Duration?
 
-    /// A store behind the cluster, such as a Redis that you have already: it keeps values while all peers restart, and can hold more values
-    /// than the peers' memory. Equal on all peers. ``CacheOptions/tier`` leaves a cache out. Default nil: in memory only.
+    /// A backing store, such as an existing Redis, that keeps values while all peers restart and can hold more than their memory. It must
+    /// be the same on all peers. A cache can opt out with ``CacheOptions/tier``. Defaults to nil, which keeps values only in memory.
     public var tier: Tier?
 
-    /// The other regions by name, and how to find a peer of each. A region is a cluster of its own. If a key is written in this region, the
-    /// others drop their value within milliseconds. Set the same `cluster`, `security` and `hashKey` in all regions, and set
-    /// `identity.region` to the name under which the others list this region. Peers of all regions must reach each other's addresses.
-    /// Observers need not set this. Default: none.
+    /// The discovery settings of the other regions, keyed by name. Each region is a separate cluster. When a key is written in this region,
+    /// the others invalidate it within milliseconds. Use the same `cluster`, `security` and `hashKey` in all regions, and set
+    /// `identity.region` to the name under which the others list this region. Peers in all regions must be able to reach each other.
+    /// Observers do not need this setting. Empty by default.
     public var otherRegions: [String: Discovery] = [:]
-    /// Whose members are refused; nil: those of ``otherRegions``.
+    /// The regions whose members are rejected. If nil, these are the regions in ``otherRegions``.
     var foreignRegions: Set<String>?
 
-    /// A port for people, monitoring and probes. Default nil: none.
+    /// The HTTP port for the admin page, metrics and health probes. Defaults to nil, which opens no port.
     public var admin: Admin?
 
-    /// Event loops for the peer connections. Default: NIO's shared group.
+    /// The event loops for peer connections. Defaults to NIO's shared group.
     public var eventLoopGroup: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
 
-    /// Members that come and go are logged as info, details as debug. Keys are cut to 64 bytes; secrets and values never appear. Where one
-    /// process has several peers, give each a logger with metadata of its own, as the lines do not name the peer that writes them.
+    /// The logger, which receives membership changes at info level and details at debug level. Keys are truncated to 64 bytes, and secrets
+    /// and values are never logged. Messages do not name their peer, so if a process runs several, give each logger its own metadata.
     public var logger = Logger(label: "peercache")
 
-    /// Where metrics go; nil: swift-metrics' global factory.
+    /// The factory that creates this peer's metrics. If nil, the global factory of swift-metrics is used.
     public var metricsFactory: (any MetricsFactory)?
 
-    /// Settings with their defaults.
+    /// Creates a configuration with default settings for the named cluster.
     public init(cluster: String) { self.cluster = cluster }
 
     /// Says which setting determines the size limit of values, for error messages.
@@ -135,24 +134,24 @@ public struct CachePeerConfiguration: Sendable {
 }
 
 extension CachePeerConfiguration {
-    /// Whether a process holds a share of the keys.
+    /// Whether a process stores a share of the keys or only uses the caches.
     public enum Role: Sendable, Hashable {
-        /// Holds its share of the keys and answers for them.
+        /// A full member, which stores and serves its share of the keys.
         case peer
-        /// Uses the caches and holds nothing for others, as a tool, an admin page or another service may. It is no member and does not listen,
-        /// so set `discovery`. Its loaders run only when no peer answers. Its ``CachePeer/events`` come a second or two later than those of
-        /// peers, and without suspicions.
+        /// A client that uses the caches but stores no share of them, such as a tool, an admin page or another service. An observer is not
+        /// a member and does not listen, so it needs `discovery`. Its loaders run only if no peer responds. Its ``CachePeer/events`` arrive
+        /// a second or two later than on peers and do not include suspicions.
         case observer
     }
 
     /// A host (IP address or name) and a TCP port.
     public struct Endpoint: Sendable, Hashable {
-        /// IP address or name, without brackets.
+        /// The IP address or host name, without brackets.
         public var host: String
-        /// 0...65,535; an `Int`, so that a wrong one gets an error and no trap.
+        /// The port, 0...65,535. It is an `Int` so that an invalid port causes an error instead of a trap.
         public var port: Int
 
-        /// A host and a port.
+        /// Creates an endpoint from a host and a port.
         public init(host: String, port: Int) {
             self.host = host
             self.port = port
@@ -161,14 +160,14 @@ extension CachePeerConfiguration {
 
     /// An amount of memory.
     public struct ByteCount: Sendable, Hashable {
-        /// Bytes.
+        /// The amount in bytes.
         public var bytes: Int
 
-        /// That many bytes.
+        /// Returns an amount of `count` bytes.
         public static func bytes(_ count: Int) -> ByteCount { ByteCount(bytes: count) }
-        /// Multiples of 1,048,576 bytes; saturates.
+        /// Returns `count` times 1,048,576 bytes, saturating on overflow.
         public static func megabytes(_ count: Int) -> ByteCount { multiple(of: 1 << 20, count) }
-        /// Multiples of 1,073,741,824 bytes; saturates.
+        /// Returns `count` times 1,073,741,824 bytes, saturating on overflow.
         public static func gigabytes(_ count: Int) -> ByteCount { multiple(of: 1 << 30, count) }
 
         private static func multiple(of unit: Int, _ count: Int) -> ByteCount {
@@ -177,33 +176,33 @@ extension CachePeerConfiguration {
         }
     }
 
-    /// How soon a silent peer is declared dead (SWIM: Das et al., "SWIM: Scalable Weakly-consistent Infection-style Process Group Membership Protocol",
-    /// DSN 2002, with suspicion, and what Dadgar et al., "Lifeguard", 2018, added).
+    /// How quickly an unresponsive peer is declared dead. Failure detection uses SWIM with suspicion (Das et al., "SWIM: Scalable
+    /// Weakly-consistent Infection-style Process Group Membership Protocol", DSN 2002) and extensions by Dadgar et al., "Lifeguard", 2018.
     public struct FailureDetection: Sendable, Hashable {
         let profile: GossipProfile
 
-        /// After 5 to 6 s in small clusters, about 9 s with two and with a hundred peers; about 200 bytes/s per peer.
+        /// Detects a failure in 5 to 6 s in small clusters, and in about 9 s with two or a hundred peers. Uses about 200 bytes/s per peer.
         public static let standard = FailureDetection(profile: .p)
-        /// After about 3 s, 5 s with a hundred peers; twice the messages.
+        /// Detects a failure in about 3 s, or 5 s with a hundred peers. Sends twice as many messages.
         public static let fast = FailureDetection(profile: .f)
     }
 
-    /// How a full store chooses what to evict. Expired entries always go first.
+    /// How a full store chooses what to evict. Expired entries are always evicted first.
     public struct EvictionPolicy: Sendable, Hashable {
         let kind: PolicyKind
 
-        /// Adaptive W-TinyLFU (Einziger et al., "TinyLFU", ACM TOS 2017): a loaded value stays only if it is used more often than the value
-        /// that it would evict, so a scan does not displace frequently read values. A value that `set` writes always gets room. This policy
-        /// saves the most loads. 8 bytes more per entry than with ``lru``.
+        /// Adaptive W-TinyLFU (Einziger et al., "TinyLFU", ACM TOS 2017). A loaded value is kept only if it is used more often than the
+        /// value that it would evict, so a scan does not displace hot values. Values written by `set` are always admitted. This policy
+        /// saves the most loads, and takes 8 bytes more per entry than ``lru``.
         public static let tinyLFU = EvictionPolicy(kind: .tinyLFU)
-        /// Least recently used first, however often it was used before; the time of a use is recorded in steps of a sixteenth of the time
-        /// in which the store replaces its content.
+        /// Evicts the least recently used entry, regardless of how often it was used. Access times have a resolution of a sixteenth of the
+        /// time that the store takes to replace its contents.
         public static let lru = EvictionPolicy(kind: .lru)
-        /// The same as ``tinyLFU``, which has taken over the queues of S3-FIFO.
+        /// An alias for ``tinyLFU``, which incorporates the queues of S3-FIFO.
         public static let s3fifo = tinyLFU
     }
 
-    /// Where the first addresses come from. Asked at the start, often until the first contact, then once a minute.
+    /// The source of the first peer addresses. It is queried at startup, frequently until a peer is found, and then once a minute.
     public struct Discovery: Sendable {
         enum Kind: Sendable {
             case none
@@ -214,20 +213,20 @@ extension CachePeerConfiguration {
         }
         let kind: Kind
 
-        /// No addresses: this peer waits until another one dials it.
+        /// Provides no addresses, so this peer waits for another peer to connect to it.
         public static let none = Discovery(kind: .none)
-        /// Addresses as `host:port`, an IPv6 address in brackets; may contain this peer's own.
+        /// Uses a fixed list of `host:port` addresses, which may include this peer's own. Put IPv6 addresses in brackets.
         public static func peers(_ addresses: [String]) -> Discovery { Discovery(kind: .peers(addresses)) }
-        /// Every A and AAAA address of a name, for example of a headless service; resolved again each time.
+        /// Uses all A and AAAA records of a name, such as a headless service. The name is resolved again for each query.
         public static func dns(_ name: String, port: Int) -> Discovery { Discovery(kind: .dns(name, port: port)) }
-        /// Every target of the SRV records of a name such as `_cache._tcp.shop.default.svc.cluster.local`, with their ports; resolved again
-        /// each time.
+        /// Uses the targets and ports in the SRV records of a name such as `_cache._tcp.shop.default.svc.cluster.local`. The name is
+        /// resolved again for each query.
         public static func dns(service name: String) -> Discovery { Discovery(kind: .services(name)) }
-        /// A source of the application's own.
+        /// Uses an address source that the application provides.
         public static func custom(_ source: any PeerDiscovery) -> Discovery { Discovery(kind: .custom(source)) }
     }
 
-    /// Who may join.
+    /// How peers authenticate each other and protect their traffic.
     public struct Security: Sendable {
         enum Kind: Sendable {
             case sharedSecret(String, accepting: [String])
@@ -236,79 +235,79 @@ extension CachePeerConfiguration {
         }
         let kind: Kind
 
-        /// Peers prove to each other that they know the secret, which is never sent, and encrypt what they say with AES-256-GCM. At least
-        /// 16 characters, without white space around them. Use what `openssl rand -hex 32` prints: an attacker who has recorded how two
-        /// peers connect can try out secrets offline. Below 32 characters a warning is logged.
+        /// Authenticates peers with a shared secret, which is never sent, and encrypts their traffic with AES-256-GCM. Use the output of
+        /// `openssl rand -hex 32`, because an attacker who has recorded a handshake can guess secrets offline. The secret needs at least 16
+        /// characters and no surrounding whitespace. Below 32 characters, a warning is logged.
         /// - Parameters:
-        ///   - secret: equal on all peers.
-        ///   - accepting: up to three further secrets that dialling peers may use, for a rotation.
+        ///   - secret: The secret, which must be the same on all peers.
+        ///   - accepting: Up to three more secrets to accept from connecting peers during a rotation.
         public static func sharedSecret(_ secret: String, accepting: [String] = []) -> Security {
             Security(kind: .sharedSecret(secret, accepting: accepting))
         }
-        /// Peers prove by certificates who they are, and speak TLS 1.3. Needs the package's trait `TLS`.
+        /// Authenticates peers with certificates over TLS 1.3. Requires the `TLS` package trait.
         ///
-        /// The files are read anew every ten seconds, and new connections use their new content. Peers with a secret and peers with TLS do
-        /// not connect. If users choose the keys, set ``CachePeerConfiguration/hashKey``: without a secret they could choose keys that all
-        /// belong to one peer.
+        /// The files are reloaded every ten seconds, and changes apply to new connections. Peers that use TLS cannot connect to peers that
+        /// use a shared secret. If users choose the cache keys, set ``CachePeerConfiguration/hashKey``, because they could otherwise choose
+        /// keys that all belong to one peer.
         /// - Parameters:
-        ///   - certificate: path of this peer's certificate and those between it and the root, in PEM format. If it has an extended key
-        ///     usage, that must allow both server and client authentication.
-        ///   - key: path of its private key, without a password.
-        ///   - roots: path of the trusted certificates, of roots or intermediate authorities. A peer's certificate must lead to one of
-        ///     them. Those of the system do not count.
-        ///   - names: 1...1,024 DNS names. A certificate needs one of them as a subject alternative name; `*.cache.internal` matches names
-        ///     with exactly one label in place of `*`. If the root also signs certificates for others, only `names` keeps those out.
+        ///   - certificate: The path of a PEM file with this peer's certificate and any intermediates. If the certificate has an extended
+        ///     key usage, it must allow both server and client authentication.
+        ///   - key: The path of the private key, which must not have a password.
+        ///   - roots: The path of the trusted root or intermediate certificates. A peer's certificate must chain to one of them. The
+        ///     system's trust store is not used.
+        ///   - names: 1...1,024 DNS names. A certificate needs one of them as a subject alternative name. In `*.cache.internal`, the `*`
+        ///     matches exactly one label. If the root also signs certificates for other services, only `names` keeps those out.
         public static func mutualTLS(certificate: String, key: String, roots: String, names: [String]) -> Security {
             Security(kind: .mutualTLS(certificate: certificate, key: key, roots: roots, names: names))
         }
-        /// Everybody who reaches the port may read and write the caches. Logs a warning at every start.
+        /// Lets anyone who can reach the port read and write the caches. A warning is logged at every start.
         public static let insecure = Security(kind: .insecure)
     }
 
-    /// How messages call the settings that one may have to change: a program with options of its own has other names for them.
+    /// The names that messages use for settings. A program with its own options overrides them with the names that its users know.
     package struct Names: Sendable {
         package var valueBytesMax = "`limits.valueBytesMax`"
         package var memory = "`memory`"
     }
-    /// Bounds that protect this peer.
+    /// The resource limits that protect a peer from overload.
     public struct Limits: Sendable {
-        /// The longest value, 1 byte...64 MiB, and never above an eighth of the store, which is 6 MiB with the default memory. Default 8 MiB.
+        /// The maximum size of a value, 1 byte...64 MiB. Defaults to 8 MiB. It is capped at an eighth of the store (6 MiB by default).
         public var valueBytesMax = 8 * 1024 * 1024
-        /// Calls to one peer that wait for an answer, 1...1,000,000; further ones fail with `.overloaded`. Default 8,192.
+        /// The maximum number of requests in flight to one peer, 1...1,000,000. Further calls throw `.overloaded`. Defaults to 8,192.
         public var requestsPerPeerMax = 8192
-        /// Loaders that run at a time, 1...1,000,000; reads that need a further one fail with `.overloaded`, as do those that find 65,536
-        /// callers waiting for the same load. Default 8,192. This limit protects the process. To protect the data source, limit its
-        /// connection pool.
+        /// The maximum number of concurrent loaders, 1...1,000,000. Defaults to 8,192. A read throws `.overloaded` if it would exceed this
+        /// limit, or if 65,536 callers are already waiting for the same load. This limit protects the process. To protect the data source,
+        /// limit its connection pool.
         public var loadsMax = 8192
-        /// Observers that may be connected to this peer, 0...4,096; further ones are refused. Default 256.
+        /// The maximum number of observers connected to this peer, 0...4,096. Further observers are rejected. Defaults to 256.
         public var observersMax = 256
 
-        /// The defaults.
+        /// Creates the default limits.
         public init() {}
     }
 
-    /// What a peer tells the others about itself.
+    /// The name, location and weight that a peer announces to the other peers.
     public struct Identity: Sendable {
-        /// For people, for example the pod's name; at most 64 bytes. Identifies nothing.
+        /// A display name of at most 64 bytes, such as the pod's name. It is not used to identify the peer.
         public var name = ""
-        /// Peers of one zone may fail together, so copies go to distinct zones first. At most 64 bytes.
+        /// The failure domain, at most 64 bytes. Peers in one zone may fail together, so replicas are spread across zones if possible.
         public var zone = ""
-        /// The name by which the ``CachePeerConfiguration/otherRegions`` know this one. At most 64 bytes.
+        /// The name of this peer's region, as ``CachePeerConfiguration/otherRegions`` lists it in the other regions. At most 64 bytes.
         public var region = ""
-        /// Share of the keys relative to the other peers, 0...1,000; 0: holds none. Default 1.
+        /// This peer's share of the keys relative to the other peers, 0...1,000. With 0, it stores no keys. Defaults to 1.
         public var weight = 1
 
-        /// The defaults.
+        /// Creates an identity with empty names and a weight of 1.
         public init() {}
     }
 }
 
-/// A source of peer addresses.
+/// A source of peer addresses. Implement it to find peers through your own service registry.
 public protocol PeerDiscovery: Sendable {
-    /// Addresses as `host:port`; may contain this peer's own.
+    /// Returns the peers' addresses as `host:port`. The list may include this peer's own address.
     ///
-    /// When this throws or returns nothing, the last answer is used again. Entries that are not addresses are left out, with a warning. If
-    /// a peer is alone, it is not ready until this has answered once without an error or such a warning, as there may be other peers. An
-    /// empty answer says that there are none.
+    /// If this throws or returns an empty list, the previous result is reused. Invalid entries are skipped with a warning. A peer that is
+    /// alone stays unready until one call succeeds without invalid entries, because there may be other peers. An empty list tells it that
+    /// there are none.
     func peers() async throws -> [String]
 }

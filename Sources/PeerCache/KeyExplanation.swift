@@ -1,37 +1,36 @@
 internal import PeerCacheEngine
 
-/// Where a key lives and how fresh it is, as one peer sees it.
+/// A diagnostic report of where a key is stored and how fresh its value is, as seen by one peer.
 public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertible {
-    /// Slot of the key, 0..<16,384.
+    /// The key's slot, 0..<16,384.
     public var slot: Int
-    /// Id of the peer that answers for the key; nil: no peer holds slots.
+    /// The ID of the key's owner, or nil if no peer holds slots.
     public var owner: String?
     /// The owner's address.
     public var ownerAddress: String?
-    /// Whether the asking peer is the owner.
+    /// Whether the peer that made this report owns the key.
     public var isOwnedHere: Bool
-    /// Ids of the holders, owner first.
+    /// The IDs of the key's replicas, starting with the owner.
     public var replicas: [String]
-    /// Id of the peer whose store the properties below describe: the owner or, if the owner does not answer, the first other holder that
-    /// does; nil: none answered.
+    /// The ID of the first replica that responded, starting with the owner, or nil if none did. This report describes its store.
     public var answeredBy: String?
-    /// Whether that peer holds a value.
+    /// Whether the responding peer has a value for the key.
     public var isHeld: Bool
-    /// Version of the held value: milliseconds since 1970, counter, origin tag.
+    /// The value's stamp, which consists of the milliseconds since 1970, a counter and an origin tag.
     public var stamp: String?
-    /// Milliseconds since the value was written or its load began.
+    /// The milliseconds since the value was written or its load began.
     public var ageMilliseconds: Int64?
-    /// Milliseconds until it expires; 0: it has expired, and may be returned if the loader fails or is slow (``CacheOptions/staleFor``);
-    /// nil: it never expires, or no value is held.
+    /// The milliseconds until the value expires, or nil if there is no value or it never expires. Zero means that it has expired, but may
+    /// still be served if the loader fails or is slow (``CacheOptions/staleFor``).
     public var ttlLeftMilliseconds: Int64?
-    /// Whether this process has a near copy.
+    /// Whether the key is in this process's near cache.
     public var hasNearCopy: Bool
-    /// Where this process's last `get` of the key was answered, not counting near hits; nil: there was no such read lately.
+    /// Where this process's last `get` of the key was served, ignoring near-cache hits, or nil if there was no recent read.
     public var lastRead: ReadSource?
-    /// What happened to the key last at the peer that answered; nil: nothing is known of it.
+    /// The last event for the key on the responding peer, or nil if none is known.
     public var lastEvent: KeyEvent?
 
-    /// One line.
+    /// A one-line summary.
     public var description: String {
         let freshness = isHeld ? "stamp \(stamp ?? "?"), age \(ageMilliseconds ?? 0) ms" : "not held"
         let ttl = ttlLeftMilliseconds.map { ", ttl left \($0) ms" } ?? ""
@@ -45,7 +44,7 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
 }
 
 extension KeyExplanation {
-    /// Asks the key's replicas in turn, beginning with its owner, until one answers.
+    /// Queries the key's replicas in order, starting with its owner, until one responds.
     init(of key: HashedKey, in cache: UntypedCache) async throws {
         let cluster = cache.cluster, routing = cluster.routing, deadline = cluster.makeDeadline()
         let owner = routing.owner(key.hash), holders = routing.holders(key.hash, copies: cache.options.copies)
@@ -83,24 +82,23 @@ extension KeyExplanation {
 }
 
 extension MembershipView {
-    /// Who minted a stamp, if it is a member or has been within the last day.
+    /// Returns the peer that issued a stamp, if it is a member or was one within the last day.
     fileprivate func peer(of stamp: Stamp) -> PeerID? {
         stamp == .zero ? nil : members.first { $0.record.id.originTag == stamp.origin }?.record.id
     }
 }
 
-/// What happened to a key last.
+/// The most recent write or loss of a key's value.
 public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
-    /// Why no value is held; nil: one was written or loaded, and is held.
+    /// The reason why the key has no value, or nil if a value was written or loaded and is still cached.
     public var loss: MissReason?
-    /// Milliseconds since the event. For values that expired or were evicted it is an estimate, sometimes only a lower bound. Nil: not
-    /// known.
+    /// The milliseconds since the event, or nil if unknown. For an expiry or eviction this is an estimate or a lower bound.
     public var millisecondsAgo: Int64?
-    /// Id of the peer through which it happened: the one that ordered the write or removal, or that dropped the value. Nil: that peer is
-    /// gone, or is not known, as after a removal by tag.
+    /// The ID of the peer that ordered the write or removal, or that dropped the value. It is nil if that peer is gone or unknown, for
+    /// example after a removal by tag.
     public var peer: String?
 
-    /// For people, without the peer.
+    /// A human-readable summary, which omits the peer.
     public var description: String {
         let what =
             switch loss {

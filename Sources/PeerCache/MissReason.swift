@@ -1,39 +1,39 @@
 internal import PeerCacheEngine
 
-/// Why nothing was held for a key when it was read.
+/// The reason why a read found no cached value.
 ///
-/// The owner of a key remembers what became of it: of half as many keys as it holds, those that went last. Of 300 keys that were never held one is named
-/// wrongly.
+/// An owner remembers the reason for the keys that it lost most recently, up to half as many as it stores. The record is approximate, so
+/// about one in 300 keys that were never cached is reported with a wrong reason.
 public enum MissReason: String, Sendable, Hashable, Codable, CaseIterable {
-    /// The key has not been held, or that was too long ago to be remembered.
+    /// The key was never cached, or was lost too long ago to be remembered.
     case neverHeld = "never_held"
-    /// Its time to live was over.
+    /// The value expired.
     case expired
-    /// It gave way to others, as the memory was full, or could not be kept.
+    /// The value was evicted because memory was full, or could not be stored.
     case evicted
-    /// It was removed, alone or with everything in its cache.
+    /// The key was removed, or the whole cache was emptied.
     case removed
-    /// It was removed with one of its tags.
+    /// The value was removed through one of its tags.
     case removedByTag = "removed_by_tag"
     /// The cache's codec could not decode the stored value.
     case undecodable
-    /// All peers that held the key's part of the cache have died within the last ten minutes, or none of them answered.
+    /// All replicas of the key died within the last ten minutes, or none of them responded.
     case ownerLost = "owner_lost"
 }
 
-/// Where a read was answered.
+/// The source that served a read.
 public enum ReadSource: String, Sendable, Hashable, Codable {
-    /// A near copy in this process: decoded already.
+    /// This process's near cache, which holds decoded values.
     case near
     /// This peer's own store.
     case own
     /// The owner, over the network.
     case peer
-    /// Another holder, because the owner did not answer.
+    /// Another replica, because the owner did not respond.
     case fallback
     /// The loader.
     case loaded
-    /// Nothing held a value, and the loader, if any, had none.
+    /// No source had a value, including the loader if there is one.
     case absent
 }
 extension MissReason {
@@ -65,7 +65,7 @@ extension MissReason {
 }
 
 extension Cache {
-    /// Why the last read of a key in this process missed; nil: it hit, or others have been read since.
+    /// Returns why this process's last read of a key missed, or nil if it was a hit or later reads have displaced the record.
     package func lastMiss(_ key: Key) -> MissReason? { core.trail.lastMiss(core.hash(key.keyBytes)).map(MissReason.init) }
 }
 

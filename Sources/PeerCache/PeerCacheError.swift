@@ -1,44 +1,44 @@
 package import PeerCacheEngine
 
-/// The one error type of the library. A miss is `nil`, never an error. A loader that ran in this process throws its own error, and a cancelled
-/// task `CancellationError`.
+/// The error type of PeerCache. A miss is `nil`, never an error. If a loader throws in this process, its error is rethrown unchanged, and a
+/// cancelled task receives `CancellationError`.
 public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
-    /// What went wrong. New codes may be added; compare with `==`.
+    /// The kind of an error. Compare codes with `==`. Future versions may add codes.
     public struct Code: Sendable, Hashable, CustomStringConvertible {
         let kind: ErrorKind
 
-        /// A setting is impossible. The message names it, its value and what is allowed.
+        /// A setting is invalid. The message names the setting, its value and the allowed values.
         public static let invalidConfiguration = Code(kind: .invalidConfiguration)
-        /// `run()` was not called, or the peer has not started within the request timeout. Nothing happened.
+        /// `run()` was not called, or the peer did not start within the request timeout. Nothing changed.
         public static let notRunning = Code(kind: .notRunning)
         /// `run()` was called a second time.
         public static let alreadyRunning = Code(kind: .alreadyRunning)
-        /// The address to listen at is taken or not this machine's.
+        /// The listening address is in use or does not belong to this machine.
         public static let addressUnavailable = Code(kind: .addressUnavailable)
-        /// A key has more than 1,024 bytes. Nothing happened.
+        /// A key is longer than 1,024 bytes. Nothing changed.
         public static let keyTooLong = Code(kind: .keyTooLong)
-        /// A value is above the limit. `set` has removed the older one; after an `update` nothing has changed.
+        /// A value exceeds the size limit. A `set` has removed the previous value, whereas an `update` has changed nothing.
         public static let valueTooLarge = Code(kind: .valueTooLarge)
-        /// Another cache of the same name, here or on the key's owner, has another key type, value type or codec; or a peer runs an earlier
-        /// version of PeerCache that lacks the operation. Nothing happened.
+        /// The cache's name is registered with a different key type, value type or codec, here or on the key's owner. Alternatively, a peer
+        /// runs an earlier version of PeerCache that lacks the operation. Nothing changed.
         public static let incompatibleCache = Code(kind: .incompatibleCache)
-        /// The loader threw on another peer. It is not run a second time because of that.
+        /// The loader threw on another peer. The load is not retried.
         public static let loadFailed = Code(kind: .loadFailed)
-        /// The loader did not end within `loadTimeout`.
+        /// The loader did not finish within `loadTimeout`.
         public static let loadTimedOut = Code(kind: .loadTimedOut)
         /// The codec could not encode a value. Nothing was stored.
         public static let encodingFailed = Code(kind: .encodingFailed)
         /// A queue was full and nothing was changed. Retry after a pause.
         public static let overloaded = Code(kind: .overloaded)
-        /// A write may take effect now, later or never: its answer did not arrive, or too few voters of a strict cache kept it.
+        /// A write may or may not take effect, because its response was lost or too few voters of a strict cache stored it.
         public static let indeterminate = Code(kind: .indeterminate)
-        /// A strict cache: too few of the key's voters can be reached. Nothing happened.
+        /// Too few of a key's voters in a strict cache are reachable. Nothing changed.
         public static let quorumUnavailable = Code(kind: .quorumUnavailable)
         /// The key's owner could not be reached, and nothing was sent.
         public static let peerUnreachable = Code(kind: .peerUnreachable)
-        /// Each new id that the peer drew was in use by another process: something keeps cloning this process. From `run()`.
+        /// `run()` gave up because every ID that the peer generated was already in use. This happens if the process is cloned repeatedly.
         public static let duplicateIdentity = Code(kind: .duplicateIdentity)
-        /// `getMany` was asked for two keys that are equal in Swift although their bytes differ. The message names one.
+        /// `getMany` received two keys that are equal in Swift but have different bytes. The message names one of them.
         public static let ambiguousKeys = Code(kind: .ambiguousKeys)
         /// The peer is stopping or has stopped.
         public static let shuttingDown = Code(kind: .shuttingDown)
@@ -47,15 +47,15 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         public var description: String { "\(kind)" }
     }
 
-    /// What went wrong.
+    /// The kind of error.
     public var code: Code
-    /// For people: which setting, key or peer, and what to do.
+    /// A human-readable message that names the affected setting, key or peer and suggests a remedy.
     public var message: String
-    /// The error behind this one, when there is one.
+    /// The error that caused this one, if any.
     public var underlying: (any Error)?
-    /// Where it was made.
+    /// The source file in which the error was created.
     public var file: String
-    /// Where it was made.
+    /// The source line on which the error was created.
     public var line: Int
 
     package init(
@@ -68,14 +68,14 @@ public struct PeerCacheError: Error, Sendable, CustomStringConvertible {
         self.line = line
     }
 
-    /// Code, message and underlying error.
+    /// A description that includes the code, the message and the underlying error.
     public var description: String { EngineError(kind, message, underlying: underlying).description }
 }
 
 extension PeerCacheError: CodedError {
     package var kind: ErrorKind { code.kind }
 
-    /// Returns the error that the application gets. Every public function that can throw an engine's error passes it through here.
+    /// Converts an `EngineError` to the public error type. Every public function that can throw an engine error must call this.
     static func converting(_ error: any Error) -> any Error {
         guard let error = error as? EngineError else { return error }
         return PeerCacheError(

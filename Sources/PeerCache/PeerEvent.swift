@@ -1,65 +1,64 @@
 internal import PeerCacheEngine
 
-/// Something that happened to the membership, as this peer sees it. See ``CachePeer/events``.
+/// A membership event, as observed by this peer. See ``CachePeer/events``.
 public enum PeerEvent: Sendable, Hashable {
-    /// A member as it describes itself.
+    /// The identity that a member announces to the cluster.
     public struct Member: Sendable, Hashable, Codable {
-        /// 32 hexadecimal digits, new at every start of a process.
+        /// The member's ID, as 32 hexadecimal digits. It changes whenever the process restarts.
         public var id: String
-        /// As others dial it, `host:port`.
+        /// The address that other peers connect to, as `host:port`.
         public var address: String
-        /// The pod's or host's name, as configured there.
+        /// The name that the member was configured with, such as its pod or host name.
         public var name: String
-        /// Its failure domain.
+        /// The member's failure domain.
         public var zone: String
     }
 
     /// Why a member was declared dead.
     public enum Cause: String, Sendable, Hashable, Codable {
-        /// Nothing came from it for a while, and it could not be reached.
+        /// The member stopped responding and could not be reached.
         case silent
-        /// Its connections broke and its port refused.
+        /// The member's connections broke, and its port refused new ones.
         case crashed
-        /// Its address answered as another peer.
+        /// A different peer responded at the member's address.
         case replaced
     }
 
-    /// A member that was not known, or one that was dead and has come back.
+    /// A new member has joined, or a member that was declared dead has returned.
     case joined(Member)
-    /// A peer gets no answer from it. It keeps its keys for now.
+    /// A member has stopped responding to another peer. It keeps its keys for now.
     case suspected(id: String)
-    /// A suspected member has answered.
+    /// A suspected member has responded.
     case refuted(id: String)
-    /// A member has changed how it describes itself.
+    /// A member has changed the identity that it announces.
     case updated(Member)
-    /// A member gives up its keys and still answers.
+    /// A member is handing off its keys, and still serves requests.
     case leaving(id: String)
-    /// A member has left on purpose.
+    /// A member has left gracefully.
     case left(id: String)
-    /// A member was declared dead; its keys get other owners.
+    /// A member was declared dead, so its keys move to other owners.
     case dead(id: String, Cause)
-    /// Keys have other owners. Equal digests: peers agree.
+    /// Keys have moved to other owners. Peers that agree on the placement report the same digest.
     case placementChanged(digest: UInt64)
-    /// Other peers had declared this one dead. It has joined again and fetches its keys anew.
+    /// Other peers had declared this peer dead. It has rejoined and is fetching its keys again.
     case returned
-    /// Others cannot reach the address that this peer advertises.
+    /// Other peers cannot reach the address that this peer advertises.
     case addressUnreachable(String)
-    /// Two members, both of which live, advertise one address.
+    /// Two live members advertise the same address.
     case addressConflict(id: String, other: String)
-    /// More than half of the members of a minute ago are suspected or dead. Probably this peer is cut off.
+    /// More than half of the members from a minute ago are suspected or dead, so this peer is probably partitioned from the cluster.
     case isolated
     /// The process at an address does not belong to this cluster. Reported at most once in 10 minutes for each address.
     case foreignPeer(address: String, reason: String)
-    /// The clocks of this peer and of the peer at `address` are more than 10 seconds apart: the clock of one host was wrong when its peer
-    /// started, or a machine stood still. See that NTP or chrony runs on both hosts. The two do not connect until one has taken over the
-    /// other's time, which it does by itself in most cases; they try again every 5 seconds. Reported at most once in 10 minutes for each
-    /// address.
+    /// This peer's clock differs from that of the peer at `address` by more than 10 seconds, because a host's clock was wrong when its peer
+    /// started or a machine was suspended. Check that NTP or chrony is running on both hosts. The peers retry every 5 seconds, but do not
+    /// connect until one adopts the other's time, which usually happens automatically. Reported at most once in 10 minutes per address.
     case clockSkew(address: String)
-    /// This peer has drawn a new id and joins again, empty; there is a `joined` event for each member again. There are two causes: a
-    /// process that began earlier uses the old id, as after a machine was cloned or a snapshot restored; or this machine's clock was ahead
-    /// when the peer started. Without a secret, anybody who reaches the port can cause this.
+    /// This peer has taken a new ID and is rejoining with an empty store, so `joined` is reported again for each member. Either an older
+    /// process uses the old ID, for example after a machine was cloned or restored from a snapshot, or this machine's clock was ahead when
+    /// the peer started. Without a secret, anyone who can reach the port can trigger this.
     case duplicateIdentity(old: String, new: String)
-    /// The reader was too slow: the members that are present now replace the events that it has not read.
+    /// The subscriber fell behind, so its unread events were replaced by this list of the current members.
     case snapshot([Member])
 }
 
@@ -70,7 +69,7 @@ extension PeerEvent.Member {
 }
 
 extension PeerEvent {
-    /// Nil: nothing for the application.
+    /// Converts a membership event, or returns nil if it is not reported to the application.
     init?(_ event: MembershipEvent) {
         let told: PeerEvent? =
             switch event {
@@ -88,7 +87,7 @@ extension PeerEvent {
             case .isolated: .isolated
             case .foreignPeer(let address, let reason): .foreignPeer(address: address.description, reason: "\(reason)")
             case .clockSkew(let address): .clockSkew(address: address.description)
-            case .duplicateIdentity, .duplicateSuspected: nil  // the peer tells when it has drawn another
+            case .duplicateIdentity, .duplicateSuspected: nil  // Reported once the peer has taken a new ID.
             }
         guard let told else { return nil }
         self = told
@@ -107,9 +106,9 @@ extension PeerEvent.Cause {
 }
 
 extension CachePeer {
-    /// What happens to the membership from now on, in order. Each call is a subscription of its own; it ends when the peer stops.
+    /// A stream of future membership events, in order. Each access creates a new subscription, which ends when the peer stops.
     ///
-    /// Up to 1,024 events wait for a slow reader. If there are more, one ``PeerEvent/snapshot(_:)`` replaces all waiting events, and later
-    /// events follow it.
+    /// Up to 1,024 events are buffered for a slow subscriber. If the buffer overflows, one ``PeerEvent/snapshot(_:)`` replaces all buffered
+    /// events, and later events follow it.
     public var events: AsyncStream<PeerEvent> { broadcast.subscribe() }
 }

@@ -1,18 +1,18 @@
 internal import NIOCore
 
 extension CachePeerConfiguration {
-    /// A port for people and monitoring, HTTP: `/` is a page about the whole cluster, `/metrics` is for Prometheus, `/healthz` and `/readyz` are
-    /// for probes. Values of caches never appear; names of caches and keys that are read often do.
+    /// The settings of the HTTP admin port. It serves a page about the whole cluster at `/`, Prometheus metrics at `/metrics`, and probes
+    /// at `/healthz` and `/readyz`. It exposes cache names and hot keys, but never cached values.
     public struct Admin: Sendable, Hashable {
-        /// Where to listen, an IP address or a name. Default 127.0.0.1: this machine alone.
+        /// The IP address or host name to listen on. Defaults to 127.0.0.1, which only this machine can reach.
         public var host: String
-        /// 0...65,535; 0 lets the system choose (``CachePeer/adminAddress``). Default 7601.
+        /// The port to listen on, 0...65,535. Defaults to 7601. Port 0 lets the system choose (``CachePeer/adminAddress``).
         public var port: Int
-        /// What `/` and `/metrics` ask for, as `Authorization: Bearer` or as the password of HTTP Basic with any user name: 16...256 printable
-        /// ASCII characters. Needed beyond loopback. Probes need none. What is sent is not encrypted.
+        /// The token that protects `/` and `/metrics`, 16...256 printable ASCII characters. It is required unless `host` is a loopback
+        /// address. It is sent unencrypted, as `Authorization: Bearer` or as a Basic password with any user name. Probes need no token.
         public var token: String?
 
-        /// Where to listen, and what to ask for.
+        /// Creates the settings of an admin port.
         public init(port: Int = 7601, host: String = "127.0.0.1", token: String? = nil) {
             self.port = port
             self.host = host
@@ -35,7 +35,7 @@ extension CachePeerConfiguration.Admin {
                 isLoopback, "token", "not set, while admin.host \"\(host)\" is not a loopback address",
                 "use 16 or more random characters, for example of `openssl rand -hex 16`")
         }
-        // Not the token itself: messages end in logs.
+        // Report only the token's length, because error messages end up in logs.
         try check(16...256 ~= token.utf8.count, "token", "\(token.utf8.count) bytes long", "use 16...256 characters")
         try check(
             token.utf8.allSatisfy { 0x21...0x7E ~= $0 }, "token", "not printable ASCII",

@@ -2,15 +2,15 @@ internal import PeerCacheEngine
 internal import PeerCacheAdmin
 
 extension CachePeerConfiguration {
-    /// A setting that costs something, as measured in the running cluster. It is among the first lines of the admin page, and once in the log of one peer.
+    /// A recommendation to change a setting, based on the running cluster. The admin page shows it first, and one peer logs it once.
     public enum Advice: String, Sendable, Hashable, Codable, CaseIterable {
-        /// For ten minutes reads of a cache have taken longer on average than its loader alone would.
+        /// For ten minutes, reads of a cache have been slower on average than calling its loader directly.
         case uselessCache
         /// The loader of a cache nearly always takes longer than ``CacheOptions/softTimeout``.
         case softTimeout
-        /// Double the ``CachePeerConfiguration/memory`` would answer at least five of 100 reads more.
+        /// Doubling ``CachePeerConfiguration/memory`` would raise the hit ratio by at least five percentage points.
         case moreMemory
-        /// All peers are in one zone, and with them all copies.
+        /// All peers, and therefore all replicas, are in one zone.
         case oneZone
         /// The shared secret is so short that it can be guessed, unless it is random.
         case shortSecret
@@ -19,7 +19,7 @@ extension CachePeerConfiguration {
 
 extension CachePeer {
 
-    /// Logs what the admin page advises, each once. One peer does it for the cluster: the owner of the first slot.
+    /// Logs each piece of advice once. Only the owner of the first slot does this, on behalf of the whole cluster.
     func logAdvice() {
         guard let first = Slot(index: 0), cluster.routing.placement.owner(of: first) == cluster.me else { return }
         cluster.tasks.start {

@@ -2,15 +2,15 @@ internal import PeerCacheEngine
 internal import PeerCacheAdmin
 
 extension CachePeer {
-    /// Where the admin port listens, as `host:port`; nil: it does not (``CachePeerConfiguration/admin``), or the peer does not run.
+    /// The address of the admin port as `host:port`, or nil if ``CachePeerConfiguration/admin`` is not set or the peer is not running.
     public var adminAddress: String? {
         guard let settings = configuration.admin, let port = metrics.server.withLock({ $0 })?.port else { return nil }
         return PeerAddress(host: settings.host, port: UInt16(port)).description
     }
 
-    /// Does something with the admin port open, if there is to be one.
+    /// Runs `body` while the admin port is open, if one is configured.
     func withAdmin(_ body: () async throws -> Void) async throws {
-        // If the event loops have been shut down, nothing can listen: `body` says so.
+        // If the event loops have been shut down, the port cannot be opened. Let `body` report that error.
         guard let settings = configuration.admin, await configuration.eventLoopGroup.next().perform({}) else {
             return try await body()
         }
@@ -29,7 +29,7 @@ extension CachePeer {
         try result.get()
     }
 
-    /// This peer's status, or nil if it does not listen.
+    /// This peer's status as JSON, or nil if the peer is not listening.
     var statusJSON: [UInt8]? { cluster.life.transport == nil ? nil : metrics.recent.json(figures) }
 
     func clusterStatus() async -> ClusterStatus { await metrics.collector.status { self.metrics.recent.status(self.figures) } }
@@ -78,7 +78,7 @@ extension KeyReport.Source {
     }
 }
 
-/// Answers the admin pages of other peers.
+/// Serves this peer's status to other peers, which show it on their admin pages.
 struct StatusServer: Plugin {
     let callers: RemoteCallers
     let json: @Sendable () -> [UInt8]?

@@ -7,7 +7,7 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// Asks all members how they are, for those who look at the pages: once a second at most, however many look.
+/// Collects the status of all members for the admin page. Viewers share the result, so members are queried at most once per second.
 final class ClusterCollector: Sendable {
     private struct State {
         var latest: (status: ClusterStatus, nanoseconds: Int64)?
@@ -15,7 +15,7 @@ final class ClusterCollector: Sendable {
     }
     private let state = Lock(State())
     private static let patience = Patience(.milliseconds(800))
-    /// An answer has up to 256 KiB.
+    /// The maximum number of concurrent status requests. It bounds memory, because each response can be up to 256 KiB.
     private static let askedAtOnceMax = 64
     private let configuration: CachePeerConfiguration
     private let cluster: Cluster

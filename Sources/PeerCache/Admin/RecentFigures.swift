@@ -8,11 +8,11 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// What the peer counted at the last few moments, ten seconds apart, so that a page can tell of the last minute.
+/// Samples the peer's counters every ten seconds, so that the admin page can show the activity of the last minute.
 final class RecentFigures: Sendable {
     private struct Moment: Sendable {
         var nanoseconds: Int64
-        /// In the order of their registration.
+        /// The totals of each cache, in registration order.
         var caches: [CacheTotals] = []
         var delays = [UInt64](repeating: 0, count: DurationBuckets.delays.labels.count)
         var processorSeconds = 0.0
@@ -30,13 +30,13 @@ final class RecentFigures: Sendable {
     }
 
     private struct State {
-        /// Oldest first.
+        /// The samples, oldest first.
         var moments: [Moment] = []
         var readTrend: [UInt64] = []
         var loadTrend: [UInt64] = []
-        /// By the place of their cache: since when loads have failed, without ten seconds in which all succeeded.
+        /// The time since which loads have been failing, by cache index. A ten-second interval in which all loads succeed resets it.
         var failing: [Int: Int64] = [:]
-        /// The same of caches whose reads took longer than their loads, in each minute.
+        /// The time since which reads have been slower than loads in every one-minute window, by cache index.
         var useless: [Int: Int64] = [:]
         var began: Int64?
         var digest: (value: UInt64, since: Int64)?
@@ -51,7 +51,7 @@ final class RecentFigures: Sendable {
     init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
         (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
     }
-    /// What half, the present and double the memory answer of the last minute's reads. Nil: there were none.
+    /// Returns the last minute's hit ratio and the estimates for half and double the memory, or nil if there were no reads.
     func hitRatios(_ figures: PeerFigures) -> HitRatios? {
         let now = Moment(figures), before = state.withLock { $0.moments.first }
         let gained = now.caches.enumerated().map { index, cache in
@@ -64,7 +64,7 @@ final class RecentFigures: Sendable {
             gained: now.outlook.gainedByDouble - (before?.outlook.gainedByDouble ?? 0))
     }
 
-    /// Every ten seconds.
+    /// Records a sample. Called every ten seconds.
     func note(_ figures: PeerFigures) {
         hotKeys.age()
         let moment = Moment(figures)
@@ -96,13 +96,13 @@ final class RecentFigures: Sendable {
         if state.digest?.value != digest { state.digest = (digest, now) }
     }
 
-    /// As JSON; made once a second at most, whoever asks.
+    /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
     func json(_ figures: @autoclosure () -> PeerFigures) -> [UInt8]? {
         let now = ClusterClock.monotonicNanoseconds
         if let told = state.withLock({ $0.told }), now - told.nanoseconds < 1_000_000_000 { return told.bytes }
         var status = status(figures())
         guard var data = try? JSONEncoder().encode(status) else { return nil }
-        if data.count > WireLimits.chunkBytes {  // names of the greatest length, all of characters that JSON escapes
+        if data.count > WireLimits.chunkBytes {  // Possible with maximum-length names in which JSON escapes every character.
             (status.cachesLeftOut, status.caches) = (status.cachesLeftOut + status.caches.count, [])
             guard let shorter = try? JSONEncoder().encode(status) else { return nil }
             data = shorter
@@ -169,7 +169,7 @@ final class RecentFigures: Sendable {
         }
     }
 
-    /// A key for people: by the cache's key type where that is known, else as the bytes look.
+    /// Formats a key for display. Uses the cache's key type if it is known, and otherwise guesses the type from the bytes.
     static func describe(key bytes: [UInt8], of types: CacheTypes) -> String {
         let number = bytes.count == 8 ? bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) } : nil
         if types.key == "Swift.Int", let number { return "\(Int64(bitPattern: number))" }
@@ -187,7 +187,7 @@ final class RecentFigures: Sendable {
     }
 }
 
-/// What one cache counted.
+/// A sample of one cache's counters and latency histograms.
 private struct CacheTotals: Sendable {
     static let counters: [CacheCounter] = [
         .nearHits, .ownHits, .peerHits, .missedUntold, .loads, .loadErrors, .loadsRefused, .sets, .removes,
@@ -196,7 +196,7 @@ private struct CacheTotals: Sendable {
     var reads = [UInt64](repeating: 0, count: DurationBuckets.calls.labels.count)
     var loaders = [UInt64](repeating: 0, count: DurationBuckets.loads.labels.count)
     var evictions: UInt64
-    /// Of reads past near copies, and of loader calls.
+    /// The total durations of the reads that missed the near cache, and of the loader calls.
     var readNanoseconds: UInt64
     var loadNanoseconds: UInt64
 
@@ -220,12 +220,12 @@ private struct CacheTotals: Sendable {
         gained.loadNanoseconds &-= before.loadNanoseconds
         return gained
     }
-    /// By who answered them.
+    /// The total of near-cache hits, local hits, peer hits and misses.
     var readCount: UInt64 { counts[0] + counts[1] + counts[2] + counts[3] }
     var missCount: UInt64 { counts[3] }
     var loadCount: UInt64 { counts[4] }
     var loadErrorCount: UInt64 { counts[5] }
-    /// A read took longer than a load.
+    /// Whether the average read took longer than the average load.
     var isUseless: Bool {
         readCount > 0 && loadCount > 0
             && PeerStatus.Cache.Costs.isUseless(
@@ -235,9 +235,9 @@ private struct CacheTotals: Sendable {
 
 extension PeerStatus.Cache {
     /// - Parameters:
-    ///   - totals: since the start.
-    ///   - failingSeconds: for how long loads have failed, as far as known.
-    ///   - uselessSeconds: for how long reads have taken longer than loads.
+    ///   - totals: The cache's totals since the peer started.
+    ///   - failingSeconds: How long loads have been failing, if known.
+    ///   - uselessSeconds: How long reads have been slower than loads.
     fileprivate init(_ cache: UntypedCache, _ totals: CacheTotals, since before: CacheTotals?, failingSeconds: Int?, uselessSeconds: Int?) {
         let gained = totals.since(before), counts = gained.counts, usage = cache.store.usage(of: cache.index)
         let options = cache.options
@@ -265,7 +265,7 @@ extension PeerStatus.LoadFailure {
         let text =
             switch error {
             case is CancellationError: "cancelled after loadTimeout (\(options.loadTimeout)), or as nobody waited any more"
-            // The text may have a key in it.
+            // The error's description could contain a secret key.
             case _ where cache.keysAreSecret: "\(type(of: error))"
             default: "\(error)"
             }

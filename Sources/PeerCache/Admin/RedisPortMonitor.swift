@@ -3,12 +3,12 @@ internal import PeerCacheAdmin
 
 /// The counters of one Redis port. `PeerCacheRedis` supplies them, because this module cannot depend on it.
 package struct RedisPortCounters: Sendable {
-    /// Open client connections.
+    /// The number of open client connections.
     package var clients: Int
     package var clientsMax: Int
-    /// Commands received since the port opened.
+    /// The number of commands received since the port opened.
     package var commands: Int
-    /// Connections refused since the port opened.
+    /// The number of connections refused since the port opened.
     package var refusedConnections: Int
 
     package init(clients: Int, clientsMax: Int, commands: Int, refusedConnections: Int) {
@@ -20,7 +20,7 @@ package struct RedisPortCounters: Sendable {
 final class RedisPortMonitor: Sendable {
     private struct Port {
         let read: @Sendable () -> RedisPortCounters
-        /// Oldest first, ten seconds apart.
+        /// The samples, oldest first and ten seconds apart.
         var samples: [(counters: RedisPortCounters, nanoseconds: Int64)] = []
 
         mutating func sample() {
@@ -39,10 +39,10 @@ final class RedisPortMonitor: Sendable {
 
     func remove(_ id: ObjectIdentifier) { ports.withLock { $0[id] = nil } }
 
-    /// Called every ten seconds.
+    /// Samples all ports. Called every ten seconds.
     func sample() { ports.withLock { ports in for id in ports.keys { ports[id]?.sample() } } }
 
-    /// Nil if no port is open.
+    /// The combined activity of all ports over the last minute, or nil if no port is open.
     var recent: PeerStatus.RedisClients? {
         let ports = ports.withLock { Array($0.values) }
         guard !ports.isEmpty else { return nil }
@@ -60,8 +60,8 @@ final class RedisPortMonitor: Sendable {
 extension CachePeer {
     /// Shows a Redis port on the admin page until ``stopMonitoring(redisPort:)`` is called.
     /// - Parameters:
-    ///   - port: identifies the port.
-    ///   - read: returns the port's counters. It runs under a lock and must not block.
+    ///   - port: An object that identifies the port.
+    ///   - read: Returns the port's counters. It runs under a lock and must not block.
     package func monitor(redisPort port: AnyObject, read: @escaping @Sendable () -> RedisPortCounters) {
         metrics.redisPorts.add(ObjectIdentifier(port), read: read)
     }

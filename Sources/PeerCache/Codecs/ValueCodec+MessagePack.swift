@@ -2,10 +2,10 @@ internal import NIOCore
 internal import PeerCacheMessagePack
 
 extension ValueCodec where Value: Codable {
-    /// MessagePack: smaller than JSON, encoded and decoded in about half of its time, and read by libraries of most languages.
+    /// A MessagePack codec. It is smaller than JSON and about twice as fast, and most languages have a library that reads it.
     ///
-    /// Structures are maps with their keys as text, so fields may come and go as with JSON. `Data` and `[UInt8]` are binary, a `URL` is text, a `Date`
-    /// the number of seconds since 2001 that `Codable` makes of it.
+    /// Structures are encoded as maps with string keys, so fields can be added and removed as with JSON. `Data` and `[UInt8]` are encoded
+    /// as binary, a `URL` as a string, and a `Date` as the number of seconds since 2001, which is its `Codable` representation.
     public static var messagePack: ValueCodec {
         ValueCodec(
             name: "msgpack",

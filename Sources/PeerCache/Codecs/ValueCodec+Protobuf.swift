@@ -3,7 +3,7 @@ internal import NIOCore
 public import SwiftProtobuf
 
 extension ValueCodec where Value: SwiftProtobuf.Message {
-    /// The binary form of a SwiftProtobuf message. Needs the package trait `SwiftProtobuf`.
+    /// A codec that uses the binary encoding of a SwiftProtobuf message. Requires the `SwiftProtobuf` package trait.
     public static var protobuf: ValueCodec {
         ValueCodec(
             name: "protobuf:\(Value.protoMessageName)",

@@ -3,16 +3,16 @@ internal import PeerCacheEngine
 internal import CZstd
 
 extension ValueCodec {
-    /// The same codec with its bytes compressed by Zstandard (level 1), where that makes them smaller. Needs the package trait `Zstd` and libzstd.
+    /// Returns a codec that compresses values with Zstandard (level 1) if that makes them smaller. Requires the `Zstd` trait and libzstd.
     ///
-    /// Text and JSON of a few kilobytes come out at a third to a half. Each read that no near copy answers decompresses the value, which
-    /// takes a microsecond or two for a kilobyte.
+    /// A few kilobytes of text or JSON shrink to between a third and a half of their size. Every read that misses the near cache
+    /// decompresses the value, which takes one or two microseconds per kilobyte.
     /// - Parameters:
-    ///   - bytesMin: shorter values stay as they are: compressing them gains little.
-    ///   - inflatedMax: the most bytes that a value may have before compression. Longer values are stored uncompressed. If compressed bytes
-    ///     claim to expand to more, they are refused, so that they cannot exhaust the memory.
+    ///   - bytesMin: The minimum size to compress, in bytes. Compressing smaller values gains little.
+    ///   - inflatedMax: The maximum size to compress, in bytes. Larger values are stored uncompressed. Compressed data that claims to
+    ///     expand to more is rejected, so that it cannot exhaust memory.
     public func compressed(above bytesMin: Int = 512, inflatedMax: Int = 64 << 20) -> ValueCodec {
-        // A version stays in front, where all peers read it.
+        // The source version stays uncompressed at the front, where every peer can read it.
         let head = isVersioned ? 8 : 0
         var codec = ValueCodec(
             name: name + "+zstd",
@@ -26,14 +26,15 @@ extension ValueCodec {
     }
 }
 
-/// Bytes that should be a compressed value are none, or become longer than allowed.
+/// The error for a compressed value that is corrupt or exceeds the size limit.
 struct NotCompressed: Error { let reason: String }
 
+/// Wraps libzstd for the compressing codec. The first `head` bytes of a value are never compressed.
 private enum Zstandard {
-    /// Each compressed value begins with them. A value that does so by itself is always compressed, so that the two are told apart.
+    /// The magic number of a compressed value. A value that happens to start with it is always compressed, to avoid ambiguity.
     private static let mark: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
-    /// Nil: it stays as it is.
+    /// Returns the compressed value, or nil if it should be stored uncompressed.
     static func compress(_ bytes: ByteBuffer, behind head: Int, bytesMin: Int, inflatedMax: Int) -> ByteBuffer? {
         let body = bytes.readableBytesView.dropFirst(head), isMarked = body.starts(with: mark)
         guard body.count <= inflatedMax, isMarked || body.count >= max(1, bytesMin) else { return nil }
@@ -52,7 +53,7 @@ private enum Zstandard {
         return result
     }
 
-    /// Nil: it was not compressed.
+    /// Returns the decompressed value, or nil if it is not compressed.
     static func inflate(_ bytes: ByteBuffer, behind head: Int, inflatedMax: Int) throws -> ByteBuffer? {
         let body = bytes.readableBytesView.dropFirst(head)
         guard body.starts(with: mark) else { return nil }
@@ -75,8 +76,8 @@ private enum Zstandard {
 
     // MARK: Contexts
 
-    /// The library's working memory, some hundred kilobytes for each value that is being compressed.
-    private struct Context: @unchecked Sendable {  // unchecked: one thread at a time has it, as `Contexts.with` takes it out of the list
+    /// The working memory of libzstd, a few hundred kilobytes for each value that is being compressed.
+    private struct Context: @unchecked Sendable {  // Only one thread uses it at a time, because `Contexts.with` removes it from the pool.
         let compressing = ZSTD_createCCtx()
         let inflating = ZSTD_createDCtx()
 
@@ -86,7 +87,7 @@ private enum Zstandard {
         }
     }
 
-    /// Kept, as making one takes longer than compressing a small value.
+    /// A pool of contexts. Creating one takes longer than compressing a small value.
     private final class Contexts: Sendable {
         private static let keptMax = 16
         private let idle = Lock<[Context]>([])

@@ -8,21 +8,20 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// How the values of a cache become bytes and values again.
+/// Converts the values of a cache to and from the bytes that peers store and exchange.
 public struct ValueCodec<Value: Sendable>: Sendable {
-    /// The name of the format. Two peers must use the same name exactly when each can decode what the other encodes. Peers compare it
-    /// before they exchange values. If the format changes, change the name: then reads during a rolling deploy throw `.incompatibleCache`
-    /// instead of decoding garbage.
+    /// The name of the format, which peers compare before they exchange values. Two codecs must have the same name if and only if each can
+    /// decode the other's output. Change the name whenever the format changes, so that reads during a rolling deploy throw
+    /// `.incompatibleCache` instead of decoding garbage.
     public var name: String
-    /// Encodes a value. May throw; nothing is stored then, and the caller gets `.encodingFailed`.
+    /// Encodes a value. If it throws, nothing is stored and the caller gets `.encodingFailed`.
     public var encode: @Sendable (Value) throws -> ByteBuffer
-    /// Decodes bytes that ``encode`` made, on any peer. If it throws, the read is a miss: the failure is counted and logged, and the value
-    /// is loaded again.
+    /// Decodes bytes that ``encode`` produced on any peer. If it throws, the failure is counted and logged, and the value is reloaded.
     public var decode: @Sendable (ByteBuffer) throws -> Value
-    /// What is encoded begins with a version: see ``versioned(by:)``.
+    /// Whether encoded values start with a source version. See ``versioned(by:)``.
     var isVersioned = false
 
-    /// A codec of two closures.
+    /// Creates a codec from a format name and two closures.
     public init(
         name: String, encode: @escaping @Sendable (Value) throws -> ByteBuffer, decode: @escaping @Sendable (ByteBuffer) throws -> Value
     ) {
@@ -33,7 +32,7 @@ public struct ValueCodec<Value: Sendable>: Sendable {
 }
 
 extension ValueCodec where Value: Codable {
-    /// JSON by Foundation's coders with their default settings, keys sorted.
+    /// A JSON codec that uses Foundation's coders with sorted keys and otherwise default settings.
     public static var json: ValueCodec {
         ValueCodec(
             name: "json",
@@ -52,22 +51,22 @@ extension ValueCodec where Value: Codable {
 }
 
 extension ValueCodec where Value == [UInt8] {
-    /// The bytes themselves.
+    /// A codec that stores the bytes unchanged.
     public static var bytes: ValueCodec {
         ValueCodec(name: "bytes", encode: { ByteBuffer(bytes: $0) }, decode: { Array($0.readableBytesView) })
     }
 }
 
 extension ValueCodec where Value == ByteBuffer {
-    /// The readable bytes themselves.
+    /// A codec that stores the buffer's readable bytes unchanged.
     public static var buffer: ValueCodec { ValueCodec(name: "bytes", encode: { $0 }, decode: { $0 }) }
 }
 
-/// Bytes that should be text are not UTF-8.
+/// The error for a stored string that is not valid UTF-8.
 struct NotUTF8: Error {}
 
 extension ValueCodec where Value == String {
-    /// UTF-8.
+    /// A codec that stores strings as UTF-8.
     public static var utf8: ValueCodec {
         ValueCodec(
             name: "utf8", encode: { ByteBuffer(string: $0) },
@@ -79,14 +78,13 @@ extension ValueCodec where Value == String {
 }
 
 extension ValueCodec {
-    /// The same codec for values that know their version in the data source: a row's version, a change number, the time of the last commit.
-    /// The version is stored with the value, takes eight bytes, and takes precedence over the order of writes: while a value or its removal
-    /// is held, no lower version replaces it. So a loader or a writer that reads a lagging replica cannot bring back a replaced value.
+    /// Returns a codec that stores each value with its version in the data source, such as a row version, change number or commit time.
     ///
-    /// A `set` of a lower version than the held one changes nothing and does not throw; the result of such a load is returned and not
-    /// stored. ``Cache/remove(_:)`` throws `.invalidConfiguration` in caches with versions: use ``Cache/remove(_:sourceVersion:)``. If a
-    /// value is evicted or expires, its version is forgotten, too.
-    /// - Parameter version: returns a value's version. The versions of a key must never decrease, whichever process reads them.
+    /// The version takes eight bytes and overrides the order of writes. While a value or its removal is cached, no lower version replaces
+    /// it, so a loader or writer that reads from a lagging database replica cannot restore an old value. A `set` of a lower version is
+    /// silently ignored, and a load of a lower version is returned but not stored. The version is forgotten when the value is evicted or
+    /// expires. In a versioned cache, ``Cache/remove(_:)`` throws `.invalidConfiguration`, so use ``Cache/remove(_:sourceVersion:)``.
+    /// - Parameter version: Returns a value's version. The versions of a key must never decrease, whichever process reads them.
     public func versioned(by version: @escaping @Sendable (Value) -> UInt64) -> ValueCodec {
         var codec = ValueCodec(
             name: name + "+version",
@@ -105,7 +103,7 @@ extension ValueCodec {
     }
 }
 
-/// Bytes that should begin with a version are too short.
+/// The error for a stored value that is too short to contain a source version.
 struct NoVersion: Error {}
 
 extension CodingStack {

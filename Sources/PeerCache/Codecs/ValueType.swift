@@ -1,7 +1,7 @@
-/// Finds out whether the values of a cache can be changed by one reader under the eyes of another.
+/// Detects value types with reference semantics, where one reader could mutate a cached value that another reader shares.
 enum ValueType {
-    /// Whether a value is an object of a class or actor, or an optional or collection of such. A structure that has an object among its properties is
-    /// not found out: `String` and `Data` are such, too.
+    /// Returns whether a type is a class or actor, or an optional or collection of one. Structures with reference properties are not
+    /// detected, because that would also match `String` and `Data`.
     static func hasObjects(_ type: Any.Type) -> Bool {
         type is AnyObject.Type || (type as? any Container.Type)?.elements.contains(where: hasObjects) ?? false
     }

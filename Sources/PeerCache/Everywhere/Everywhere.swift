@@ -1,30 +1,31 @@
 public import PeerCacheEngine
 
-/// A value that every instance has: settings, prices, permissions. Made by ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
+/// A value that every instance keeps in memory, such as settings, prices or permissions. Create one with
+/// ``CachePeer/everywhere(_:initially:refreshEvery:codec:loader:)``.
 public struct Everywhere<Value: Sendable>: Sendable {
     let core: EverywhereValue
     let usage: UsageToken
     @usableFromInline let reader: EverywhereReader
 
-    /// The latest value that this instance has heard of; the initial one until there is any. Never suspends, decodes, locks or allocates. O(1).
+    /// The latest value that this instance has received, or else the initial value. Reading it never suspends, decodes, locks or allocates.
     ///
-    /// `settings.value.showsPrices` copies that field alone, and retains only the references within that field.
+    /// `settings.value.showsPrices` copies only that field, and retains only the references within it.
     @inlinable
     public var value: Value {
-        // A coroutine lends the value in place. Whoever wants more than a field gets a copy before anything else runs: Swift ends the access to a copyable value
-        // before it calls what uses it, so neither user code nor a suspension keeps the object.
+        // The coroutine lends the value in place. Swift copies a copyable value and ends the access before it runs the code that uses it,
+        // so neither user code nor a suspension can keep the object pinned.
         _read {
             let hit = reader.enter()
             defer {
                 reader.leave(hit)
                 withExtendedLifetime(self) {}
             }
-            // Only boxes of this type are put there: `EverywhereValues.value(named:of:make:)` compares the types.
+            // The box always has this type, because `EverywhereValues.value(named:of:make:)` checks it.
             yield Unmanaged<NearBox<Value>>.fromOpaque(hit.object).takeUnretainedValue().value
         }
     }
 
-    /// Time since the start of the load that brought ``value``; nil: the value is still the initial one. Takes one lock.
+    /// The time since the load of the current ``value`` started, or nil if it is still the initial value. Reading it takes a lock.
     public var age: Duration? { core.ageMilliseconds.map { Duration(milliseconds: $0) } }
 
     /// Waits until ``value`` is a loaded value instead of the initial one. Call it before the application starts serving requests.
@@ -32,47 +33,47 @@ public struct Everywhere<Value: Sendable>: Sendable {
     /// If the peer has not found its cluster within ``CachePeerConfiguration/requestTimeout``, this instance loads the value itself. A
     /// loader that fails is retried until the timeout.
     ///
-    /// - Parameter timeout: how long to wait.
-    /// - Throws: `.loadTimedOut`, with the loader's last error as the underlying one; `.notRunning`, `.shuttingDown`,
-    ///   `.invalidConfiguration`, `.incompatibleCache`; `CancellationError`.
+    /// - Parameter timeout: The maximum time to wait.
+    /// - Throws: `.loadTimedOut`, with the loader's last error as the underlying error. Also `.notRunning`, `.shuttingDown`,
+    ///   `.invalidConfiguration`, `.incompatibleCache` and `CancellationError`.
     public func waitUntilLoaded(timeout: Duration = .seconds(60)) async throws {
         try await PeerCacheError.converting { try await core.waitUntilLoaded(timeout: timeout) }
     }
 
-    /// Loads the value here and now, and returns when every instance has it, or a later one. Call it after a change of the data that the
-    /// loader reads.
+    /// Loads the value in this process, and returns once every instance has it or a newer one. Call this on one instance after changing the
+    /// data that the loader reads.
     ///
-    /// Call it on one instance. It does not wait for a running refresh. Calls that arrive while another call's load is running share the
-    /// next load, which starts after one second at the latest.
-    /// - Throws: what the loader throws, and `.loadTimedOut` after 60 s: the last value stays. `.indeterminate`: an instance has not
-    ///   confirmed the value within 15 s, and gets it as soon as it can be reached; or its value has another type or codec, so it loads for
-    ///   itself. `.valueTooLarge`, `.encodingFailed`, `.overloaded`; `.notRunning`, `.shuttingDown`; `.invalidConfiguration`, also if this
-    ///   peer is an observer, which cannot pass a value on; `CancellationError`, after which the load goes on.
+    /// It does not wait for a running refresh. Calls made during another reload share the next load, which starts within one second.
+    /// - Throws: The loader's error, or `.loadTimedOut` after 60 s. In both cases the previous value remains. Throws `.indeterminate` if an
+    ///   instance does not acknowledge within 15 s (it gets the value once it is reachable) or uses a different type or codec (it loads its
+    ///   own value). Throws `.invalidConfiguration` for invalid parameters, and on an observer, which cannot distribute a value. Also
+    ///   `.valueTooLarge`, `.encodingFailed`, `.overloaded`, `.notRunning` and `.shuttingDown`. After a `CancellationError`, the load
+    ///   continues.
     public func reload() async throws { try await PeerCacheError.converting(core.reload) }
 }
 
 extension CachePeer {
-    /// A value that every instance holds decoded, and reads like a variable. One instance loads it for all. See <doc:Everywhere>.
+    /// Registers a value that one instance loads and every instance reads like a variable. See <doc:Everywhere>.
     ///
-    /// The peer is not ready (``readiness``) before it has the value. If the loader fails, the last value stays, also for instances that
-    /// start then. The value is held both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``. If it contains
-    /// objects of a class, all readers share them.
+    /// The peer is not ready (``readiness``) until it has the value. If the loader fails, the last value remains available, even to new
+    /// instances. The value is kept both encoded and decoded, and does not count towards ``CachePeerConfiguration/memory``. Any class
+    /// instances in it are shared by all readers.
     ///
-    /// The same name and type give the same value, with the first loader. If a parameter is invalid, ``run()`` and ``Everywhere/reload()``
-    /// throw `.invalidConfiguration`. If the name is registered with another type, they throw `.incompatibleCache`. In both cases the
-    /// initial value stays.
+    /// Calls with the same name and type return the same value and keep the first loader. If a parameter is invalid, ``run()`` and
+    /// ``Everywhere/reload()`` throw `.invalidConfiguration`. If the name is registered with another type, they throw `.incompatibleCache`.
+    /// In both cases the initial value remains.
     /// - Parameters:
-    ///   - name: 1...128 bytes of UTF-8; a cache may have the same name. A peer has at most 1,024 such values.
-    ///   - initially: what is read until the value has been loaded for the first time.
-    ///   - refreshEvery: the age at which the value is loaded again, 100 ms...365 days.
-    ///   - codec: how the value travels. At most `limits.valueBytesMax` bytes.
-    ///   - loader: runs on any instance that has registered the name. It does not see the task-local values of a caller.
+    ///   - name: The value's name, 1...128 bytes of UTF-8. A cache may have the same name. A peer can register up to 1,024 values.
+    ///   - initially: The value that reads return until the first load completes.
+    ///   - refreshEvery: The age at which the value is reloaded, 100 ms...365 days.
+    ///   - codec: The codec that encodes the value for transfer. The result must not exceed `limits.valueBytesMax` bytes.
+    ///   - loader: Loads the value. It can run on any instance that has registered the name, and does not see a caller's task-local values.
     public func everywhere<Value: Codable & Sendable>(
         _ name: String, initially: Value, refreshEvery: Duration, codec: ValueCodec<Value> = .json,
         loader: @escaping @Sendable () async throws -> Value
     ) -> Everywhere<Value> {
         let valueBytesMax = valueBytesMax, limit = valueLimit
-        // Without modules: with them the name of a private type has an address in it, which differs between processes.
+        // Use the unqualified type name, because the qualified name of a private type contains an address that differs between processes.
         let value = everywhereValues.value(named: name, of: ObjectIdentifier(Value.self)) { failure in
             EverywhereValue(
                 name: name, type: "\(Value.self)\u{0}\(codec.name)", refreshEvery: refreshEvery,

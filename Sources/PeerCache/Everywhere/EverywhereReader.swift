@@ -1,11 +1,11 @@
 internal import PeerCacheEngine
 
-/// The way to the object that readers see: plain pointers, so that reading touches no reference count that threads share. Whoever uses it holds the
-/// ``EverywhereValue``.
+/// Gives ``Everywhere`` access to the current object through raw pointers, so that reads touch no reference count that threads share.
 ///
-/// `@unchecked Sendable` is safe: what the pointers lead to may be used from every thread, and lives as long as the value, which keeps the near store.
+/// `@unchecked Sendable` is safe because the pointees are thread-safe and live as long as the ``EverywhereValue``, which retains the near
+/// store. The user of a reader must keep that value alive.
 @usableFromInline
-struct EverywhereReader: @unchecked Sendable {  // unchecked: see above
+struct EverywhereReader: @unchecked Sendable {  // See above for why this is safe.
     typealias Place = UnsafeMutablePointer<Atomic<UnsafeRawPointer>>
 
     private let readers: NearReaders
@@ -14,17 +14,17 @@ struct EverywhereReader: @unchecked Sendable {  // unchecked: see above
 
     init(_ value: EverywhereValue) { (readers, place, self.value) = (value.near.readers, value.place, .passUnretained(value)) }
 
-    /// An object that stays until it is given back.
+    /// An object that stays alive until it is passed to ``leave(_:)``.
     @usableFromInline
     struct Hit {
         @usableFromInline let object: UnsafeRawPointer
-        /// Nil: the object has been retained instead.
+        /// The reader's epoch record, or nil if none was available and the object was retained instead.
         fileprivate let line: NearReaders.Line?
     }
 
-    /// Give the object back by ``leave(_:)`` at once: no suspension and no user code in between, but for copying the value.
+    /// Pins the current object. Copy the value and call ``leave(_:)`` immediately, without suspending or running user code in between.
     ///
-    /// An object that is replaced meanwhile is retired after the exchange of the pointer, so the near store keeps it until this line is clear.
+    /// A writer retires a replaced object only after swapping the pointer, so the near store keeps the object until this reader leaves.
     @usableFromInline
     @inline(never)
     func enter() -> Hit {

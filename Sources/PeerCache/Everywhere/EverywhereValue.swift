@@ -1,10 +1,10 @@
 internal import PeerCacheEngine
 
-/// One value that every instance has, without its type: does what the ``EverywhereMachine`` decides.
+/// The type-erased state behind an ``Everywhere`` handle. It runs the loads and sends the requests that its ``EverywhereMachine`` asks for.
 ///
-/// `@unchecked Sendable` is safe because `place` is only assigned in `init` and points to an atomic, and all other
-/// properties are `Sendable` constants.
-final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
+/// `@unchecked Sendable` is safe because `place` is only assigned in `init` and points to an atomic, and all other properties are
+/// `Sendable` constants.
+final class EverywhereValue: @unchecked Sendable {  // See above for why this is safe.
     struct Content: Sendable {
         let bytes: ByteBuffer
         let object: any AnyObject & Sendable
@@ -13,18 +13,18 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     }
     private struct State: Sendable {
         var machine: EverywhereMachine
-        /// The held value, which is passed on to other instances.
+        /// The newest known value, which this instance sends to other instances.
         var held: Content?
-        /// The ``ValueSchema`` fingerprint of the held value on the instance that loaded it.
+        /// The ``ValueSchema`` fingerprint of `held` on the instance that loaded it.
         var loadedSchema: UInt64 = 0
-        /// Of the last load that failed.
+        /// The number and the error of the last failed load.
         var failure: (number: UInt64, error: any Error)?
         var hasFailed = false
         /// The tasks of the running loads, by load number.
         var tasks: [UInt64: UInt64] = [:]
         /// The number of callers that need the first value even though the peer has not found its cluster.
         var impatientWaiters = 0
-        /// When readers without any value get the incomplete one instead of waiting for the local load, in monotonic nanoseconds.
+        /// The monotonic time, in nanoseconds, at which readers without a value get the incomplete one instead of awaiting the local load.
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
@@ -33,9 +33,9 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     }
 
     let name: String
-    /// Keeps replaced objects while somebody reads them.
+    /// The near store, which keeps replaced objects alive while they are being read.
     let near: NearStore
-    /// The object that readers see, which has one reference for that. Changed under the lock of `state`.
+    /// A retained pointer to the object that readers see. It is only changed under the lock of `state`.
     let place: EverywhereReader.Place
     let type: UInt32
     private let cluster: Cluster
@@ -65,7 +65,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         state = Lock(State(machine: EverywhereMachine(name: name, refreshMilliseconds: UInt64(max(0, refreshEvery.millisecondsRoundedUp)))))
     }
 
-    // Nobody reads any more: readers hold this object.
+    // No read can be in progress, because readers keep this object alive.
     deinit {
         Unmanaged<AnyObject>.fromOpaque(place.pointee.load(ordering: .acquiring)).release()
         place.deallocate()
@@ -87,14 +87,14 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     /// The stamp of the value that readers see, or zero if that is the initial one.
     var stamp: Stamp { state.withLock { $0.machine.shown } }
 
-    /// Nil: there is none but the initial one.
+    /// The age of the value that readers see, or nil if that is the initial one.
     var ageMilliseconds: UInt64? {
         let stamp = stamp
         let now = cluster.milliseconds
         return stamp > .zero ? now - min(now, stamp.milliseconds) : nil
     }
 
-    /// For a reader that cannot announce itself: the object, retained.
+    /// Returns the current object, retained. This is the slow path for a reader that cannot get an epoch record.
     func retained() -> UnsafeRawPointer {
         state.withLock { _ in
             UnsafeRawPointer(Unmanaged<AnyObject>.fromOpaque(place.pointee.load(ordering: .acquiring)).retain().toOpaque())
@@ -112,12 +112,12 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    /// The peer's tasks have ended.
+    /// Wakes the waiting callers after the peer's tasks have stopped.
     func stopped() { changes.notify() }
 
     // MARK: Steps
 
-    /// Ten times a second, and after each change.
+    /// Advances the state machine and performs its effects. Called ten times per second and after every change.
     func step() {
         fallBackIfLocalLoadHangs()
         var obsoleteTasks: [UInt64] = []
@@ -147,7 +147,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    /// Another version's value is better than the initial one if the data source does not answer.
+    /// Serves another version's incomplete value if the local load hangs, because that is better than the initial value.
     private func fallBackIfLocalLoadHangs() {
         let old: UnsafeRawPointer? = state.withLock { state in
             guard state.machine.shown == .zero, state.machine.held > .zero, let held = state.held else {
@@ -175,11 +175,11 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     }
 
     private func load(_ number: UInt64) {
-        // Started under the lock, so that the task cannot end before it is registered.
+        // Start the task under the lock, so that it cannot finish before it is registered.
         let isStarted = state.withLock { state in
             state.tasks[number] = loaders.start { [self] in
-                // Minted here because the task may start late, and a stamp from before that would lose against an older load. It is
-                // above the held stamp so that the result replaces the held value.
+                // Take the stamp inside the task, because the task may start late and an earlier stamp would lose to an older load. The
+                // stamp exceeds the current one, so that the result replaces the current value.
                 let held = self.state.withLock { $0.machine.held }
                 let stamp = Stamp(clock: cluster.clock.mint(above: held.clock), origin: cluster.me.originTag)
                 do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
@@ -192,7 +192,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
     }
 
     private func loaded(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
-        // At once, or a step in between would find the old value due.
+        // Finish the load and store its result under one lock. Otherwise a concurrent step would see that the old value needs a refresh.
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in
             state.tasks[number] = nil
             let outcome = state.machine.loaded(number, under: stamp, now: cluster.clock.now())
@@ -231,8 +231,8 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
             metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
     }
 
-    /// - Parameter schema: the value's fingerprint on the instance that loaded it.
-    /// - Returns: what to ``retire(_:)`` without the lock.
+    /// Adopts a value if the state machine accepts it, and returns the old object for the caller to ``retire(_:)`` after unlocking.
+    /// - Parameter schema: The value's fingerprint on the instance that loaded it.
     private func take(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.take(stamp, isComplete: schema == content.schema) else { return nil }
         (state.held, state.loadedSchema) = (content, schema)
@@ -248,7 +248,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
 
     // MARK: Comparing
 
-    /// Tells another instance this one's stamp, and takes what it has if that is newer.
+    /// Sends this instance's stamp to another instance, and adopts that instance's value if it is newer.
     private func compare(with other: PeerID) async -> EverywhereMachine.Answer {
         let (held, digest) = state.withLock { ($0.machine.held, $0.machine.digest) }
         let message = Message(.compareEverywhere(held, placement: digest), cache: Array(name.utf8), fingerprint: type)
@@ -278,7 +278,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    /// A deploy changes the type: until its end each version loads for itself.
+    /// Warns once that another instance uses a different type or codec. Each version loads its own value until the deploy ends.
     private func incompatible(with other: PeerID) -> EverywhereMachine.Answer {
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
             cluster.logger.warning(
@@ -288,7 +288,7 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         return .incompatible
     }
 
-    /// Another instance has sent its stamp. On the connection's event loop.
+    /// Handles another instance's stamp, and fetches its value if that is newer. Called on the connection's event loop.
     func answer(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
         guard type == self.type, failure == nil else { return reply.refuse(.incompatible) }
         guard cluster.clock.accepts(stamp) else { return reply.refuse(.clockSkew) }
@@ -301,12 +301,12 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    /// - Returns: false: this instance is behind, and has not answered.
+    /// Replies to a stamp comparison. Returns false without replying if this instance's value is older.
     private func judge(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply) -> Bool {
         let (verdict, bytes, schema, held) = state.withLock { state in
             Self.follow(cluster.routing, &state.machine)
             let held = state.machine.held
-            // Nobody can ask an observer for what it has.
+            // An observer accepts no requests, so a newer value cannot be fetched from it.
             let verdict: EverywhereMachine.Verdict =
                 reply.connection.role == .observer
                 ? held > stamp ? .newer : .same(agrees: true) : state.machine.asked(by: reply.connection.peer, stamp, digest: digest)
@@ -368,10 +368,9 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         }
     }
 
-    /// Loads the value and waits until every instance has it or a later one.
-    ///
+    /// Loads the value and waits until every instance has it or a newer one.
     /// - Parameter confirmationTime: The nanoseconds that the reload may still spend waiting for other instances.
-    /// - Returns: Whether the instances ended up with a value that another one has loaded.
+    /// - Returns: Whether a value that another instance loaded has superseded this load's result.
     private func loadForAll(within confirmationTime: inout Int64) async throws -> Bool {
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
@@ -382,13 +381,13 @@ final class EverywhereValue: @unchecked Sendable {  // unchecked: see above
         let (hasBrought, failure) = state.withLock { ($0.machine.hasBrought(number), $0.failure) }
         guard let hasBrought, !isStopped() else { throw PeerCacheError(.shuttingDown, "the peer has stopped") }
         guard hasBrought else {
-            // Of this load, or of a later one that has failed since.
+            // Report the error of this load, or of a later load that has failed since.
             if let failure, failure.number >= number { throw failure.error }
             throw PeerCacheError(.indeterminate, "the loader of \"\(name)\" has brought nothing")
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
         defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
-        // As long as it looks for others, it knows nobody who could lack the value.
+        // Also wait for the peer to join. While it is still searching, it does not know the instances that lack the value.
         let isEverywhere = await changes.wait(until: deadline) {
             isStopped() || cluster.life.isRunning && state.withLock { $0.machine.isEverywhere(number) }
         }

@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// The ``Everywhere`` values of a peer.
+/// The registry of a peer's ``Everywhere`` values. It forwards ticks and the requests of other peers to them.
 final class EverywhereValues: Plugin {
     private struct State {
         var all: [EverywhereValue] = []
@@ -13,10 +13,10 @@ final class EverywhereValues: Plugin {
 
     init(callers: RemoteCallers) { self.callers = callers }
 
-    /// In the order of their registration.
+    /// All values, in registration order.
     var all: [EverywhereValue] { state.withLock { $0.all } }
 
-    /// The value of this name: made now, or the one that exists if it is of the same type. One that is impossible is for its caller only.
+    /// Returns the value with this name and type, creating it if necessary. An invalid value is returned but not registered.
     func value(named name: String, of type: ObjectIdentifier, make: (PeerCacheError?) -> EverywhereValue) -> EverywhereValue {
         state.withLock { values in
             if let known = values.byName[name] {

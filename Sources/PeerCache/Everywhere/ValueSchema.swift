@@ -6,7 +6,7 @@ internal import PeerCacheEngine
 /// The encoded bytes do not show that, so the instance that loads an ``Everywhere`` value sends this fingerprint with it. Both sides
 /// compute it from the decoded bytes, so it differs only if their types do.
 struct ValueSchema {
-    /// Hashes of "Type.property".
+    /// The hashes of the properties seen so far, each in the form "Type.property".
     private var properties: Set<UInt64> = []
     /// Types for which another value cannot reveal more properties. Skipping them keeps the cost low for large collections.
     private var exhaustedTypes: Set<ObjectIdentifier> = []
@@ -24,7 +24,7 @@ struct ValueSchema {
         return schema.properties.reduce(0, &+)
     }
 
-    /// - Returns: whether all properties that a value of this type can contain have been seen.
+    /// Records a value's properties, and returns whether all properties that a value of its type can contain have been seen.
     private mutating func visit(_ value: Any, depth: Int) -> Bool {
         let type = ObjectIdentifier(Swift.type(of: value))
         if exhaustedTypes.contains(type) { return true }

@@ -1,9 +1,9 @@
 internal import PeerCacheEngine
 
-/// Gathers loads of single keys into calls of a loader that takes many: when enough wait, or when none has come for a millisecond.
+/// Combines single-key loads into calls to a batch loader. A batch starts when it is full or no key has been added for a millisecond.
 ///
-/// Each key keeps a load of its own, with its own lease: a removal makes the result of one key void, and no other's. Strings that Swift holds for equal
-/// can be different keys: they come in different calls, as the loader's dictionary has room for one of them.
+/// Each key still has its own load and lease, so a removal invalidates only that key's result. Strings that Swift compares as equal can be
+/// different keys. They are loaded in separate calls, because the loader's dictionary can hold only one of them.
 final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     typealias Loader = @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
     private typealias Waiter = CheckedContinuation<Loaded<Value>?, any Error>
@@ -11,12 +11,12 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     private struct Batch {
         var keys: [Key] = []
         var waiters: [UInt64: (key: Key, waiter: Waiter)] = [:]
-        /// Gathers, then calls the loader.
+        /// The task that collects keys and then calls the loader.
         var task: UInt64?
         /// The bytes of the keys. Empty until the loader is called.
         var loading: Set<[UInt8]> = []
     }
-    /// Only loads of the same origin share a batch.
+    /// The context in which a load was requested. Only loads with the same origin share a batch.
     private struct Origin: Hashable, Sendable {
         var depth: Int
         var privateLoads: PrivateLoads?
@@ -43,10 +43,10 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     private let loader: Loader
 
     private static var pause: Duration { .milliseconds(1) }
-    /// Pauses in all, while keys keep coming.
+    /// The maximum number of pauses for one batch, which bounds its delay while keys keep arriving.
     private static var pausesMax: Int { 10 }
 
-    /// - Parameter countMax: keys of one call.
+    /// - Parameter countMax: The maximum number of keys per loader call.
     init(countMax: Int, _ tasks: TaskOwner, _ loader: @escaping Loader) {
         (self.countMax, self.tasks, self.loader) = (max(1, countMax), tasks, loader)
     }
@@ -55,7 +55,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
 
     var largestRunningBatch: Int { state.withLock { state in state.batches.values.map(\.loading.count).max() ?? 0 } }
 
-    /// Nil: too many calls run.
+    /// Loads a key as part of a batch. Returns nil if too many batches are already running.
     func load(_ key: Key) async throws -> Loaded<Value>? {
         let id = state.withLock { $0.next() }, origin = Origin(depth: LoadContext.currentDepth, privateLoads: PrivateLoads.joining)
         return try await withTaskCancellationHandler {
@@ -77,7 +77,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
                 return true
             }
             let batch = state.next()
-            // The task cannot end before it is in the table: what it does first takes the lock.
+            // The task cannot finish before its batch is registered, because its first step takes this lock.
             guard let task = tasks.start({ await self.run(batch, origin: origin) }) else { return false }
             state.batches[batch] = Batch(keys: [key], waiters: [id: (key, waiter)], task: task)
             if countMax > 1 { state.gathering[origin] = batch }
@@ -86,7 +86,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         if !isStarted { waiter.resume(returning: nil) }
     }
 
-    /// A key is not waited for any more. The call ends with its last one.
+    /// Removes a cancelled waiter, and cancels the batch if that was its last one.
     private func leave(_ id: UInt64, origin: Origin) {
         let (waiter, task): (Waiter?, UInt64?) = state.withLock { state in
             guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else { return (nil, nil) }
@@ -112,7 +112,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             return state.batches[batch]?.keys ?? []
         }
         var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = [], equal: [Key: Int] = [:], seen: Set<[UInt8]> = []
-        // One that was removed meanwhile may be wanted twice.
+        // Skip duplicates. A key can be requested twice if it was removed while the batch was collecting keys.
         for key in keys where seen.insert(key.keyBytes).inserted {
             let call = equal[key, default: 0]
             equal[key] = call + 1
@@ -135,7 +135,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
                 waiting.waiter.resume(with: result.map { $0[waiting.key] ?? Loaded(nil) })
             }
         }
-        // A key type whose bytes differ from call to call is nobody's answer.
+        // Waiters remain only if a key type produces different bytes on each call. Report their keys as absent.
         let left = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
         for waiting in left.values { waiting.waiter.resume(returning: Loaded(nil)) }
     }

@@ -1,13 +1,13 @@
 internal import PeerCacheEngine
 
 extension ErasedLoader {
-    /// - Parameter load: gets the value that is held, if `comparesOld`.
+    /// Wraps a typed loader. If `comparesOld` is true, `load` also receives the cached value.
     init<Key: CacheKey, Value: Sendable>(
         _ names: TagNames, _ codec: ValueCodec<Value>, comparesOld: Bool, decides: Bool,
         _ load: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>?
     ) {
         self.init(comparesOld: comparesOld, decides: decides) { bytes, old in
-            guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else { return Result() }  // no such key, so no value
+            guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else { return Result() }  // An invalid key has no value.
             let replaced = old.flatMap { Replaced($0, codec) }
             return try await load(key, replaced?.value).map { try Result($0, codec, names, replacing: replaced) }
         }
@@ -19,13 +19,13 @@ struct Replaced<Value: Sendable> {
     let value: Value
     let found: Found
 
-    /// Nil: it cannot be decoded, and is of no use to a loader either.
+    /// Returns nil if the old value cannot be decoded.
     init?(_ found: Found, _ codec: ValueCodec<Value>) {
         guard let value = try? codec.decode(found.bytes) else { return nil }
         (self.value, self.found) = (value, found)
     }
 
-    /// The tags of the same value. Encoded once more, as a codec may write the elements of a set in another order each time it decodes one.
+    /// Returns the old tags if `bytes` encodes the same value. The old value is re-encoded because decoding can reorder a set's elements.
     func tags(of bytes: ByteBuffer, _ codec: ValueCodec<Value>) -> ValueTags {
         !found.tags.isEmpty && (bytes == found.bytes || (try? codec.encode(value)) == bytes) ? found.tags : .empty
     }

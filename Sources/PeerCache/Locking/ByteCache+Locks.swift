@@ -2,18 +2,18 @@ package import PeerCacheEngine
 
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.
 extension ByteCache {
-    /// Whether the cache supports only reads and plain writes.
+    /// Whether the cache is strict, in which case it supports only reads and plain writes.
     package var isStrict: Bool { core.options.scheme != nil }
 
     /// Throws the error of ``change(_:_:)`` if the cache is strict.
     package func refuseIfStrict() throws { if isStrict { throw PeerCacheError.reporting(core.cannotChange, in: core) } }
 
-    /// Locks keys and reads them. It does not run loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
+    /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:
-    ///   - keys: distinct keys.
-    ///   - valueBytesMax: the limit for all values together, or nil to read only their metadata. A strict cache then reads nothing.
-    ///   - deadline: the monotonic time at which to give up.
-    /// - Returns: nil if an owner runs a version without locks.
+    ///   - keys: The keys to lock, which must be distinct.
+    ///   - valueBytesMax: The limit on the total size of the values. If nil, only metadata is read, or nothing in a strict cache.
+    ///   - deadline: The monotonic time at which to give up.
+    /// - Returns: The locked keys, or nil if an owner runs a version without locks.
     package func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> LockedKeys? {
         let core = core
         do {
@@ -51,12 +51,12 @@ extension ByteCache {
         return try await write()
     }
 
-    /// Runs the reads of one command under one deadline, unless the cache has a loader.
+    /// Runs the reads of one command under a shared deadline, unless the cache has a loader.
     package func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
         await Deadline.limit(to: core.readDeadline(keyCount: keyCount), body)
     }
 
-    /// The time that a command on one key may take, in nanoseconds.
+    /// The timeout of a single-key command, in nanoseconds.
     package var callTimeout: Int64 { core.cluster.callTimeout }
 
     /// Runs the operations of a command under its deadline, which is a monotonic time.

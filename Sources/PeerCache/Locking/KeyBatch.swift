@@ -5,7 +5,7 @@ struct KeyBatch: Sendable {
     private static let bytesMax = 128 << 10
 
     private(set) var keys: [HashedKey] = []
-    /// The keys as ``WireKeys``.
+    /// The keys, encoded as ``WireKeys``.
     private(set) var encoded: [UInt8] = []
 
     init(prefixOf candidates: ArraySlice<HashedKey>) {
@@ -25,7 +25,7 @@ struct KeyBatch: Sendable {
         return batches
     }
 
-    /// Groups keys by their owner, in the order of the owners' ids. Returns nil if a key has no owner.
+    /// Groups keys by owner, sorted by the owners' IDs. Returns nil if a key has no owner.
     static func groupedByOwner(_ keys: [HashedKey], _ routing: Routing) -> [(owner: PeerID, keys: [HashedKey])]? {
         var groups: [PeerID: [HashedKey]] = [:]
         for key in keys {

@@ -1,17 +1,17 @@
 internal import PeerCacheEngine
 
-/// The value of the reply to a `lock` request: the owner's value size limit, followed by the state of each key that it has locked.
+/// The body of the reply to a `lock` request. It contains the owner's value size limit, followed by the state of each locked key.
 struct LockReply {
-    /// The owner adds no further key once the values have reached this size, so the reply fits one frame.
+    /// The owner stops adding keys once the values reach this size, so that the reply fits in one frame.
     static let bytesTarget = 96 << 10
-    /// A longer value is left out, and the caller fetches it separately.
+    /// Larger values are omitted from the reply, and the caller fetches them separately.
     static let inlineBytesMax = 64 << 10
 
     private enum Presence: UInt8 { case absent, inline, omitted }
 
     var valueBytesMax: Int
     var looks: [Look]
-    /// The indices of the looks whose value was left out.
+    /// The indices of the entries whose value was omitted.
     private(set) var omitted: [Int] = []
 
     init(valueBytesMax: Int, looks: [Look]) { (self.valueBytesMax, self.looks) = (valueBytesMax, looks) }

@@ -4,7 +4,7 @@ internal import PeerCacheEngine
 struct LockServer: Plugin {
     let callers: RemoteCallers
 
-    /// Bounds the wait, and with it the lease, that a caller can ask for.
+    /// The longest wait that a caller can request, which also bounds the lock's lease.
     private static let lockWaitMillisecondsMax: UInt64 = 60_000
 
     func answer(_ message: IncomingMessage) -> Bool {
@@ -66,7 +66,7 @@ struct LockServer: Plugin {
         if !isStarted { queue.endRequest(of: token) }
     }
 
-    /// Answers ``VoterLocks``, whatever this peer's placement is. Without a token, the caller only waits until it may read the keys.
+    /// Serves a request from ``VoterLocks``, regardless of this peer's placement. A request without a token only waits until it may read.
     private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
         let queue = request.cache.updateQueue, reply = request.reply
         guard lock.token == 0 else {

@@ -9,21 +9,21 @@ package struct LockedKeys: Sendable {
     package enum Mode: Sendable {
         /// Reads the keys without locking them.
         case unlocked
-        /// Holds back writes.
+        /// Blocks other callers' writes.
         case read
-        /// Holds back reads and writes.
+        /// Blocks other callers' reads and writes.
         case write
     }
 
-    /// A key as it was when it was locked.
+    /// The state of a key at the time it was locked.
     package struct Entry: Sendable {
-        /// The bytes of the value are empty if no values were requested.
+        /// The cached value. Its bytes are empty if no values were requested.
         package var held: ByteCache.Held?
-        /// Changes with every write of the key, including a removal.
+        /// The key's version, which changes with every write and removal.
         package var version: Stamp
         /// The cluster's time when the key was read.
         package var readAt: Stamp
-        /// The longest value that the key's owner accepts.
+        /// The maximum value size that the key's owner accepts.
         package var valueBytesMax: Int
         /// The peer that granted the lock. It is nil in a strict cache, where several voters grant it.
         fileprivate var owner: PeerID?
@@ -31,11 +31,11 @@ package struct LockedKeys: Sendable {
         fileprivate var source = ValueSource.absent
     }
 
-    /// The values of the keys are too long to be read together.
+    /// The error for values whose total size exceeds the caller's limit.
     package struct TooLarge: Error {}
 
-    /// An owner cannot grant a lock now. The caller must release its locks in all caches before it tries again, because a placement change
-    /// may be waiting for them.
+    /// The error for a lock that an owner cannot grant now. The caller must release its locks in all caches before it retries, because a
+    /// placement change may be waiting for them.
     private struct Refused: Error {}
 
     /// How long after the deadline of ``ByteCache/lock(_:_:valueBytesMax:until:)`` a caller may still begin to write. The rest of the lease is
@@ -60,15 +60,15 @@ package struct LockedKeys: Sendable {
 
     // MARK: Locking
 
-    /// Runs `body` again whenever an owner has refused one of its locks. The deadline of the locks ends the repetition.
-    /// - Parameter body: calls ``ByteCache/lock(_:_:valueBytesMax:until:)``, and releases all of its locks if that throws.
+    /// Runs `body`, and retries it whenever an owner refuses one of its locks, until the locks' deadline passes.
+    /// - Parameter body: Calls ``ByteCache/lock(_:_:valueBytesMax:until:)``, and must release all of its locks if that throws.
     package static func retrying<Result>(_ body: () async throws -> Result) async throws -> Result {
         while true {
             do { return try await body() } catch is Refused { try await ClusterClock.sleep(for: .milliseconds(10)) }
         }
     }
 
-    /// Returns nil, with no key locked, if an owner does not support locks.
+    /// Locks and reads the keys. Returns nil, with no key locked, if an owner does not support locks.
     init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
         self.cache = cache
         began = (ClusterClock.monotonicNanoseconds, cache.cluster.now)
@@ -204,8 +204,8 @@ package struct LockedKeys: Sendable {
     /// Counts each key of a strict cache as a hit or a miss, which locking alone does not do.
     package func countReads() { for (key, entry) in entries { cache.count(cache.key(key), entry.source) } }
 
-    /// Releases the locks that are still held. It does not wait, because a lock also ends with its lease or its connection.
-    /// - Parameter kept: keys that will be released by their writes.
+    /// Releases the remaining locks without waiting for a reply, because a lock also ends when its lease expires or its connection closes.
+    /// - Parameter kept: The keys to leave locked, because their writes will release them.
     package func release(except kept: Set<[UInt8]> = []) {
         for (owner, keys) in requested { release(keys.subtracting(kept).map(cache.key), at: owner) }
     }
@@ -224,8 +224,8 @@ package struct LockedKeys: Sendable {
     private var writeDeadline: Int64 { lock.deadline + max(cluster.callTimeout, KeyLock.graceNanoseconds) }
 
     /// Writes a locked key and releases its lock.
-    /// - Parameter isOverwrite: whether the new value is independent of the old one.
-    /// - Returns: false if the owner has not acknowledged the write, for example because it has failed or the lock has expired. The caller
+    /// - Parameter isOverwrite: Whether the new value is independent of the old one.
+    /// - Returns: False if the owner has not acknowledged the write, for example because it has failed or the lock has expired. The caller
     ///   then calls ``writeWithoutLock(_:to:)``.
     /// - Throws: `.indeterminate` if the lock of a strict cache has expired, or the errors of any write.
     package func writeIfLocked(_ change: ByteCache.Change, to bytes: [UInt8], isOverwrite: Bool = false) async throws -> Bool {
@@ -260,7 +260,7 @@ package struct LockedKeys: Sendable {
             // Equal bytes or a missing key do not prove that the first attempt was applied: another client may have done the same.
             if found?.stamp == entry.held?.stamp { return (.write(content, keeps: kept), true) }
             guard found == nil, hasExpired(entry) else { return (.keep, false) }
-            // A value that was to end with the old one has expired together with it.
+            // If the new value was to inherit the old one's expiry, it has expired too and is not written.
             return (kept.isEmpty ? .write(content) : .keep, true)
         }
         if try await Deadline.limit(to: writeDeadline, { try await PeerCacheError.converting { try await cache.change(bytes, decide) } }) {

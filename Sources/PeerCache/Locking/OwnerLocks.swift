@@ -1,6 +1,6 @@
 internal import PeerCacheEngine
 
-/// The owner's side of ``LockedKeys``.
+/// Locks, reads and validates keys on their owner, for local ``LockedKeys`` and for requests from other peers.
 struct OwnerLocks {
     let cache: UntypedCache
 
@@ -8,13 +8,13 @@ struct OwnerLocks {
 
     /// Locks keys in the given order and reads them.
     /// - Parameters:
-    ///   - lock: nil to read the keys without locking them.
-    ///   - byteCount: the bytes that a value adds to the result.
-    /// - Returns: the state of a prefix of the keys. It is empty if this peer does not serve all of them. It ends early at a key that cannot
-    ///   be locked in time or before a placement change, or when it has grown to the size of one reply.
+    ///   - lock: The lock to take, or nil to read the keys without locking them.
+    ///   - byteCount: Returns the number of bytes that a value adds to the result.
+    /// - Returns: The state of a prefix of the keys, which is empty unless this peer serves all of them. The prefix ends at a key that
+    ///   cannot be locked in time or before a placement change, or when the result fills one reply.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [Look] {
         var looks: [Look] = [], bytes = 0
-        // This requests all slots that are still being taken over, so that the caller does not start over once for each of them.
+        // Request every slot that is still being taken over, so that the caller does not have to restart once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {

@@ -2,12 +2,12 @@ internal import PeerCacheEngine
 
 /// Takes and awaits the key locks of a strict cache, on behalf of ``LockedKeys`` and single-key commands (`Protocol.md, "Key locks"`).
 ///
-/// A key is locked at every reachable voter. Any read or write quorum overlaps any write quorum, so two conflicting commands meet at one
-/// voter at least, even if another one is down or has just been replaced. The locks carry no data, and the quorum protocol ignores them.
+/// A key is locked at every reachable voter. Every read or write quorum overlaps every write quorum, so two conflicting commands share at
+/// least one voter, even if another is down or has just been replaced. The locks carry no data, and the quorum protocol ignores them.
 struct VoterLocks: Sendable {
-    /// A key is locked at this many peers or more, because two simultaneous joins could otherwise replace all of them.
+    /// The minimum number of peers at which a key is locked. With fewer, two simultaneous joins could replace all of them.
     private static let votersMin = 3
-    /// A read waits this long for a voter, which is longer than the lease of an ordinary transaction.
+    /// How long a read waits for a voter. This is longer than the lease of an ordinary transaction.
     private static let readTimeout = Patience(.seconds(6))
 
     let cache: UntypedCache
@@ -33,8 +33,8 @@ struct VoterLocks: Sendable {
         return groups.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Locks keys at one peer. It skips a peer that is unreachable, is starting or stopping, or runs a version without these locks.
-    /// - Returns: false if the lock's deadline has passed.
+    /// Locks keys at one peer, but skips a peer that is unreachable, is starting or stopping, or runs a version without these locks.
+    /// - Returns: False if the lock's deadline has passed.
     func acquire(_ keys: [HashedKey], at voter: PeerID, _ lock: KeyLock) async throws -> Bool {
         if voter == cluster.me { return await cache.updateQueue.acquire(keys, lock) }
         for batch in KeyBatch.all(of: keys) {
@@ -74,7 +74,7 @@ struct VoterLocks: Sendable {
         }
     }
 
-    /// Returns false if the peer has not answered.
+    /// Waits until one voter allows the keys to be read. Returns false if it does not respond.
     private func waitToRead(_ batch: KeyBatch, at voter: PeerID) async -> Bool {
         if voter == cluster.me {
             for key in batch.keys { await cache.updateQueue.waitToRead(key.bytes) }

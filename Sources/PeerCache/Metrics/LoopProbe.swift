@@ -1,15 +1,15 @@
 internal import PeerCacheEngine
 
-/// Measures how long event loops let what is new wait: whoever blocks one, or leaves it no processor time, delays all requests on it.
+/// Measures how long a new task waits for each event loop. A loop that is blocked or starved of CPU time delays all of its requests.
 struct LoopProbe: Sendable {
-    /// The loops that have not answered yet, with the time when they were asked.
+    /// The loops with an outstanding probe, and the time at which each probe was submitted.
     private final class Asked: Sendable { let loops = Lock<[ObjectIdentifier: Int64]>([:]) }
 
     let delays = StripedHistograms<CacheMetrics.Single>(.delays)
     private let asked = Asked()
 
-    /// Called once a second. A loop that still owes its last answer is not asked again: its delay so far counts, so that one that is blocked for
-    /// good is seen.
+    /// Probes every loop, once per second. If a loop's last probe is still pending, its delay so far is recorded instead, so that a
+    /// permanently blocked loop shows up in the metric.
     func probe(_ group: any EventLoopGroup) {
         let now = ClusterClock.monotonicNanoseconds
         for loop in group.makeIterator() {

@@ -3,7 +3,7 @@ internal import PeerCacheAdmin
 internal import PeerCacheRegions
 
 extension Metric {
-    /// Every metric, in the order of the page.
+    /// All metrics, in the order in which `/metrics` lists them.
     static let all = caches + peers + traffic + membership + process
 
     // MARK: Caches
@@ -223,7 +223,7 @@ extension Metric {
         process("process_max_fds", .gauge, "The most there may be") { $0.openFilesMax.map(Double.init) },
     ]
 
-    // MARK: Short forms
+    // MARK: Helpers
 
     private static func cache(_ name: String, _ help: String, _ counter: CacheCounter) -> Metric {
         Metric(name: name, kind: .counter, help: help, source: .caches([(nil, counter)]))
@@ -251,7 +251,7 @@ extension Metric {
         Metric(name: name, kind: .counter, help: help, source: .read { [MetricSample($0.labels, nil, .count(read($0)))] })
     }
 
-    /// Above so many peers there are no series by peer: over the whole cluster they grow with the square.
+    /// The maximum number of peers for which per-peer series are reported, because their total across the cluster grows quadratically.
     private static let linksMax = 32
 
     private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (LinkTraffic) -> MetricSample.Value) -> Metric {
@@ -259,7 +259,7 @@ extension Metric {
             name: name, kind: .counter, help: help, label: "peer",
             source: .read { source in
                 guard source.links.count <= linksMax else { return [] }
-                // Ids change at each start, names and addresses need not.
+                // Label each peer by name or address, because its ID changes at every restart.
                 var seen: Set<String> = []
                 return source.links.compactMap { link in
                     let address = link.record.address.description, name = link.record.name

@@ -1,29 +1,29 @@
 internal import PeerCacheEngine
 
-/// One metric of the library: its name, what it means, and where its samples come from. ``all`` is the only list of them: the page `/metrics`,
-/// swift-metrics and the tests of the documentation read it.
+/// The definition of one metric, with its name, help text and source of samples. ``all`` is the only list of metrics, and is shared by the
+/// `/metrics` page, the swift-metrics reporter and the documentation tests.
 struct Metric: Sendable {
     enum Kind: String, Sendable { case counter, gauge, histogram }
 
     enum Source: Sendable {
-        /// One counter of each cache, or several that differ in the value of ``Metric/label``.
+        /// One counter per cache, or several that differ in the value of ``Metric/label``.
         case caches([(value: String?, counter: CacheCounter)])
         case peer(PeerCounter)
         case read(@Sendable (PeerFigures) -> [MetricSample])
     }
 
-    /// Before the name of every metric but those of the process, which have the names that Prometheus' client libraries share.
+    /// The prefix of all metric names, except for the process metrics, which use the standard names of the Prometheus client libraries.
     static let prefix = "peercache_"
     static let loadDuration = "load_duration"
 
     let name: String
     let kind: Kind
-    /// One line.
+    /// A one-line description.
     let help: String
-    /// Of its samples, beside `cluster` and `cache`.
+    /// The name of the label that this metric has in addition to `cluster` and `cache`.
     var label: String?
     var source: Source
-    /// Has no prefix and no labels, and is for the page alone: other libraries hand the same to swift-metrics.
+    /// Process metrics have no prefix or labels, and appear only on `/metrics` because other libraries report them to swift-metrics.
     var isOfProcess = false
 
     var fullName: String { isOfProcess ? name : Self.prefix + name }
@@ -44,13 +44,13 @@ struct Metric: Sendable {
 struct MetricSample: Sendable {
     enum Value: Sendable {
         case count(UInt64)
-        /// A counter of time.
+        /// A counter that accumulates time.
         case nanoseconds(UInt64)
         case gauge(Double)
         case histogram(HistogramReading)
     }
     let labels: MetricLabels
-    /// Value of the metric's own label.
+    /// The value of the metric's additional label.
     let label: String?
     let value: Value
 

@@ -1,12 +1,12 @@
 internal import PeerCacheEngine
 
-/// ``Metric/all`` in Prometheus' text format 0.0.4.
+/// Renders ``Metric/all`` in the Prometheus text format 0.0.4 for the admin port.
 struct MetricsPage {
     static let contentType = "text/plain; version=0.0.4; charset=utf-8"
 
     private var page = ByteBuffer()
 
-    /// O(samples): a cache has some 100 lines, a peer some 200.
+    /// Renders the page, which has about 200 lines for the peer and 100 for each cache. Takes O(samples) time.
     static func text(_ source: PeerFigures) -> ByteBuffer {
         var source = source, page = MetricsPage()
         source.process = ProcessFigures()

@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 internal import CoreMetrics
 
-/// Hands ``Metric/all`` to swift-metrics once a second: counters by what they gained, histograms as durations in proportion.
+/// Reports ``Metric/all`` to swift-metrics every second, with counters as increments and histograms as proportionally sampled durations.
 final class MetricsReporter: Sendable {
     private struct Key: Hashable {
         let metric: Int
@@ -17,18 +17,18 @@ final class MetricsReporter: Sendable {
     private struct State {
         var handlers: [Key: (handler: Handler, round: UInt64)] = [:]
         var round: UInt64 = 0
-        /// Histograms that are reported.
+        /// The number of histograms being reported.
         var timers = 0
     }
-    /// Durations that all histograms together get in a second, and one alone: backends such as StatsD send a packet for each.
+    /// The most durations to report per second, in total and per histogram, because backends such as StatsD send a packet for each.
     private static let durationsMax = 2000, durationsOfOneMax = 100
     private let state = Lock(State())
     private let factory: any MetricsFactory
 
     init(factory: any MetricsFactory) { self.factory = factory }
 
-    /// Makes the counters of a new cache, so that they are there, at 0, before the first report. Those that are there stay as they are: a name can be
-    /// registered again, with other types.
+    /// Creates a new cache's counters, so that they exist with a value of 0 before the first report. Existing counters are left unchanged,
+    /// because a name can be registered again with other types.
     func announce(_ labels: MetricLabels) {
         state.withLock { state in
             for (index, metric) in Metric.all.enumerated() {
@@ -42,8 +42,8 @@ final class MetricsReporter: Sendable {
 
     private typealias Sample = (index: Int, metric: Metric, sample: MetricSample)
 
-    /// To be read before the reporter's lock is taken: a cache that is being registered holds the lock that some samples need, and waits for the
-    /// reporter's.
+    /// Reads all samples. Call this before taking the reporter's lock to avoid a deadlock, because a cache registration holds a lock that
+    /// some samples need while it waits for the reporter's lock.
     private static func samples(_ source: PeerFigures) -> [Sample] {
         Metric.all.enumerated().flatMap { index, metric -> [Sample] in
             if metric.isOfProcess || metric.name == Metric.loadDuration { return [] }
@@ -51,7 +51,7 @@ final class MetricsReporter: Sendable {
         }
     }
 
-    /// Makes the metrics of a new peer, without a value yet: whoever lists them finds them before the peer runs.
+    /// Creates a new peer's metrics without recording values, so that the backend lists them before the peer runs.
     func announce(_ source: PeerFigures) {
         let samples = Self.samples(source)
         state.withLock { state in
@@ -66,8 +66,8 @@ final class MetricsReporter: Sendable {
         state.withLock { state in
             state.round += 1
             for (index, metric, sample) in samples { tell(index, metric, sample, &state) }
-            // Series of peers that have gone; whoever keeps them would keep more with every deploy.
-            // Not at once: a new cache may have been announced after the source was made.
+            // Destroy the series of departed peers, which would otherwise accumulate with every deploy. Wait one extra round, because a new
+            // cache may have been announced after `source` was captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
                 entry.handler.destroy()
                 state.handlers[key] = nil
@@ -111,14 +111,14 @@ extension MetricsReporter.Handler {
         case (.timer(let timer, let told), .histogram(let reading)):
             Self.record(zip(told, reading.counts).map { Self.gained($0, $1) }, reading.buckets, timer, durationsMax)
             self = .timer(timer, told: reading.counts)
-        default: break  // a metric's samples are of one kind
+        default: break  // All samples of a metric have the same kind.
         }
     }
 
-    /// Less than before: the connection that counted it is a new one.
+    /// Returns the increase since the last report. A lower total means that the counter was reset by a new connection.
     private static func gained(_ told: UInt64, _ total: UInt64) -> UInt64 { total >= told ? total - told : total }
 
-    /// The middle of each bucket, as often as its share allows; at least once where anything is in it.
+    /// Records the midpoint of each bucket in proportion to its count, and at least once for every non-empty bucket.
     private static func record(_ gained: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
         let total = gained.reduce(0, &+)
         if total == 0 { return }

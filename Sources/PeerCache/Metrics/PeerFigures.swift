@@ -4,11 +4,11 @@ internal import PeerCacheRegions
 internal import PeerCacheTier
 internal import PeerCacheQuorum
 
-/// The state of a peer at one moment. The metrics and the admin page read only this value.
+/// A snapshot of a peer's state, from which the metrics and the admin page read all their values.
 struct PeerFigures: Sendable {
     let labels: MetricLabels
     let routing: Routing
-    /// The reasons for which the peer is not ready.
+    /// The reasons why the peer is not ready.
     let reasons: [String]
     let caches: [UntypedCache]
     let memory: StoreMemory

@@ -2,17 +2,16 @@ internal import PeerCacheEngine
 internal import CoreMetrics
 internal import PeerCacheAdmin
 
-/// What the peer measures beside its counters. What is published of it, and under which names, is in ``Metric/all``.
+/// Owns a peer's monitoring components, such as its samplers and admin server. ``Metric/all`` defines which metrics are published.
 final class PeerMetrics: Sendable {
     let labels: MetricLabels
     private let factory: (any MetricsFactory)?
-    /// Nil: nobody wants to hear of metrics but through the page.
+    /// The swift-metrics reporter, or nil if no metrics backend is configured.
     let reporter: MetricsReporter?
-    /// How long the event loops let what is new wait.
     let loops = LoopProbe()
     let recent: RecentFigures
     let redisPorts = RedisPortMonitor()
-    /// Titles of advice that was logged.
+    /// The titles of the advice that has already been logged.
     let advised = Lock<Set<String>>([])
     let collector: ClusterCollector
     let server = Lock<AdminServer?>(nil)
@@ -26,7 +25,7 @@ final class PeerMetrics: Sendable {
         labels = MetricLabels([("cluster", configuration.cluster)] + (region.isEmpty ? [] : [("region", region)]))
     }
 
-    /// Every ten seconds.
+    /// Records a sample for the admin page. Called every ten seconds.
     func note(_ figures: PeerFigures) {
         recent.note(figures)
         redisPorts.sample()
@@ -47,7 +46,7 @@ enum EventName: Int, CaseIterable, Sendable {
     case joined, suspected, refuted, updated, leaving, left, dead, placementChanged, returned, addressUnreachable, addressConflict, isolated
     case foreignPeer, clockSkew, duplicateIdentity
 
-    /// Nil: a summary for slow readers, not something that happened.
+    /// Returns nil for a snapshot, which is a summary for slow subscribers and not a real event.
     init?(_ event: PeerEvent) {
         switch event {
         case .joined: self = .joined

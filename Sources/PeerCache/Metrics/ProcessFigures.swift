@@ -8,15 +8,15 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// What the system knows of this process. Nil: not on this system.
+/// This process's resource usage, for the metrics page. A property is nil if the platform does not report it.
 struct ProcessFigures: Sendable {
-    /// Processor time in user and system mode, in seconds.
+    /// The CPU time in user and system mode, in seconds.
     var processorSeconds: Double
     var residentBytes: Int?
     var openFiles: Int?
     var openFilesMax: Int?
 
-    /// O(open files).
+    /// Reads the current usage. Takes O(open files) time.
     init() {
         processorSeconds = Double(ClusterClock.processNanoseconds) / 1_000_000_000
         residentBytes = Self.resident
@@ -24,7 +24,7 @@ struct ProcessFigures: Sendable {
         openFilesMax = FileDescriptors.limit
     }
 
-    /// Resident memory in bytes.
+    /// The resident memory, in bytes.
     static var resident: Int? {
         #if os(Linux)
         residentPages.map { $0 * Int(sysconf(CInt(_SC_PAGESIZE))) }
@@ -34,7 +34,7 @@ struct ProcessFigures: Sendable {
     }
 
     #if os(Linux)
-    /// The second number of `statm`.
+    /// The number of resident pages, which is the second field of `statm`.
     private static var residentPages: Int? {
         let file = open("/proc/self/statm", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return nil }

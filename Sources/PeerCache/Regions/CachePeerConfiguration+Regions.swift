@@ -6,7 +6,7 @@ internal import PeerCacheEngine
 extension CachePeer: RegionObserver {}
 
 extension CachePeerConfiguration {
-    /// The most regions that a peer tells of its writes.
+    /// The maximum number of remote regions to which a peer reports its writes.
     static let otherRegionsMax = PeerStatus.regionsMax
 
     func validateRegions() throws(PeerCacheError) {
@@ -30,7 +30,7 @@ extension CachePeerConfiguration {
         }
     }
 
-    /// Of the observer through which this peer talks to another region.
+    /// Returns the configuration of the observer through which this peer connects to another region.
     func observer(of region: String, _ discovery: Discovery) -> CachePeerConfiguration {
         var configuration = self
         configuration.role = .observer

@@ -1,16 +1,16 @@
 internal import PeerCacheEngine
 
-/// Fast caches that only other peers have registered: this one keeps and serves their values all the same, as the key's place says, and has no loader
-/// for them. Each peer tells the others of its caches before it asks anything about them: with a new connection, and when a cache is added.
+/// Hosts the primary-backup caches that only other peers have registered, so that this peer stores and serves its share of their keys
+/// without a loader. A peer announces its caches before it uses them, on every new connection and whenever it registers one.
 struct CacheHosting: Plugin {
     let caches: CacheRegistry
     let links: CacheLinks
     /// Registers a cache without a loader. Returns nil on an observer, which stores nothing.
     let register: @Sendable (String, CacheOptions, CacheTypes) -> UntypedCache?
 
-    /// - Parameter isRelayed: they were told to this peer by an observer, which has connections to few.
+    /// Announces caches on a connection. `isRelayed` marks caches that are forwarded for an observer, which connects to only a few peers.
     private static func introduce(_ caches: [UntypedCache], to connection: PeerConnection, isRelayed: Bool = false) {
-        // Observers hold nothing.
+        // Observers store no values, so they have nothing to host.
         guard connection.role == .peer else { return }
         let known = caches.filter { $0.scheme == nil && $0.failure == nil }.map { WireCache($0, isRelayed: isRelayed) }
         for start in stride(from: 0, to: known.count, by: WireCaches.countMax) {
@@ -22,8 +22,7 @@ struct CacheHosting: Plugin {
         for connection in cache.cluster.directory.all() { introduce([cache], to: connection, isRelayed: isRelayed) }
     }
 
-    /// Takes in what another peer tells of a cache.
-    /// - Returns: the cache, if it was not known here.
+    /// Registers a cache that another peer has announced, and returns it if it is new to this peer.
     func host(_ cache: WireCache) -> UntypedCache? {
         let types = CacheTypes.hosted(fingerprint: cache.type, isVersioned: cache.isVersioned)
         guard let name = String(validating: cache.name, as: UTF8.self) else { return nil }
@@ -32,7 +31,7 @@ struct CacheHosting: Plugin {
             staleFor: Duration(milliseconds: cache.staleMilliseconds))
         guard (try? options.validate(cache: name)) != nil, options.scheme == nil else { return nil }
         let known = caches[name]
-        // Who registers other types under the name comes with a deploy that changes them.
+        // Replace a hosted cache only if a peer directly announces different types, which means that a deploy is changing them.
         if let known, !known.types.isHosted || known.types == types || cache.isRelayed { return nil }
         let hosted = register(name, options, types)
         return known == nil && hosted?.failure == nil ? hosted : nil

@@ -9,7 +9,7 @@ extension CachePeer {
             _ = cluster.clock.noteSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
                 let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds), duration = suspended - before
-                engine.coherence.near.suspect(Slot.all)  // The clock of the near cache stood still.
+                engine.coherence.near.suspect(Slot.all)  // The near cache's clock did not advance during the suspension.
                 engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
             }
             engine.tick()
@@ -23,7 +23,7 @@ extension CachePeer {
         report()
     }
 
-    /// Reports the metrics, and warns of refused loads once a minute at most.
+    /// Reports the metrics, and warns about refused loads at most once per minute.
     private func report() {
         metrics.loops.probe(eventLoopGroup)
         metrics.reporter?.report(figures)
@@ -46,7 +46,7 @@ extension CachePeer {
         }
     }
 
-    /// A peer with a mistyped address forms a cluster of its own, is ready and answers. Only this warning shows the mistake.
+    /// Warns if no other peer was found. A peer with a mistyped address forms its own healthy cluster, so nothing else reveals the mistake.
     func warnIfAlone() {
         let places: String
         switch configuration.discovery.kind {

@@ -2,9 +2,9 @@ internal import PeerCacheEngine
 internal import PeerCacheTier
 internal import PeerCacheQuorum
 
-/// Registers caches: checks their options, and connects each to the features that it uses.
+/// Cache registration, which validates a cache's options and connects it to the features that it uses.
 extension CachePeer {
-    /// Returns the cache of this name, as ``CacheRegistry/register(_:types:make:)`` describes.
+    /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:make:)``.
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         var index = CacheIndex(0), problem: PeerCacheError?
         if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
@@ -53,7 +53,7 @@ extension CachePeer {
         return others.isEmpty ? cache.options.copies == PlacementUpdater.defaultCopies : others.contains(cache.options.copies)
     }
 
-    /// A place for the cache in the store.
+    /// Validates the options, registers the cache in the store, and returns its index there.
     private func place(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
         if let scheme = options.scheme, !cluster.life.isAlone { try check(scheme, cache: name) }

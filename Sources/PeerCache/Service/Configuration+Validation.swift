@@ -1,7 +1,7 @@
 internal import PeerCacheEngine
 internal import NIOPosix
 
-/// The checked form of a configuration.
+/// The settings for a peer's components, derived from a configuration that has passed validation.
 struct ValidatedConfiguration {
     var hashKey: HashKey
     var transport: TransportConfiguration
@@ -13,10 +13,10 @@ struct ValidatedConfiguration {
 }
 
 extension CachePeerConfiguration {
-    /// Smallest ``memory``.
+    /// The minimum value of ``memory``.
     static let memoryBytesMin = 2 * 1024 * 1024
 
-    /// Checks everything once. The message names the property, its value and what to write instead.
+    /// Validates all settings and derives the components' configurations. An error names the property, its value and the allowed values.
     func validated(me: PeerID, ceiling: MemoryCeiling = .current()) throws(PeerCacheError) -> ValidatedConfiguration {
         let clusterBytes = cluster.utf8.count
         try check(1...128 ~= clusterBytes, "cluster", "\(clusterBytes) bytes long", "use a name of 1...128 bytes of UTF-8")
@@ -28,7 +28,7 @@ extension CachePeerConfiguration {
             try check(
                 PeerAddress.isHost(advertise.host), "advertise.host", "\"\(advertise.host)\"",
                 "use a name or an IP address, without brackets or a port")
-            // In the system's notation, so that "0::0" is found, too.
+            // Normalize the address, so that other spellings of a wildcard, such as "0::0", are also rejected.
             let ip = (try? SocketAddress(ipAddress: advertise.host, port: 0))?.ipAddress
             try check(
                 ip != "0.0.0.0" && ip != "::", "advertise.host", "\"\(advertise.host)\", which nobody can dial",
@@ -107,21 +107,21 @@ extension CachePeerConfiguration {
             transport.gossip.isObserver = role == .observer
             transport.gossip.isListed = discovery.isName && role == .peer
             transport.observersMax = limits.observersMax
-            // A call needs a connection to the owner, whoever that is: every pair keeps one, as far as clusters are tested.
+            // A call needs a connection to the key's owner, which can be any peer, so keep a full mesh up to the largest tested cluster.
             transport.gossip.fullMeshMax = 1_000
 
             let storeBytes = memory.bytes - memory.bytes / 8 - memory.bytes / 8  // One eighth is for the near cache, and one for buffers.
             let valueBytesMax = min(limits.valueBytesMax, storeBytes / 8)
             transport.limits.valueBytesMax = valueBytesMax
-            // Of each connection. 1 MiB is enough for fifty callers with values of 10 kB, copies included.
+            // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
             transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, 1 << 20)
-            // Not more with more memory: further large values would only wait in the buffer.
+            // These limits do not grow with `memory`, because additional large values would only wait in the buffer.
             transport.limits.largeBytesMax = 2 * valueBytesMax
             transport.limits.assemblyBytesMax = 3 * valueBytesMax
             transport.limits.requestsMax = limits.requestsPerPeerMax
             var replica = ReplicaConfiguration()
             replica.transferBytesPerSecond = transferRate.bytes
-            // Without `minimumPeers` strict caches are refused, and no voters may begin.
+            // Without `minimumPeers`, strict caches are rejected, so the voters must never bootstrap.
             var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
             voters.resetAfter = strictResetAfter
             return ValidatedConfiguration(
@@ -132,7 +132,7 @@ extension CachePeerConfiguration {
 
     private func handshakeSecurity() throws(PeerCacheError) -> HandshakeSecurity {
         switch security?.kind {
-        // The handshake inside of TLS needs to prove nothing more.
+        // TLS has already authenticated the peer, so the handshake inside it needs no secret.
         case .insecure, .mutualTLS: return .insecure
         case .sharedSecret(let secret, let accepting):
             do {
@@ -141,7 +141,7 @@ extension CachePeerConfiguration {
                 return .sharedSecret(try KeyRing(current: ClusterSecret(secret), accepting: others))
             } catch { throw PeerCacheError(.invalidConfiguration, error.message) }
         case nil:
-            // Not a name such as "127.example.com".
+            // Parse the address, so that a host name such as "127.example.com" does not count as loopback.
             let isIPv4 = (try? SocketAddress(ipAddress: bind.host, port: 0)) != nil && bind.host.hasPrefix("127.")
             let isLoopback = bind.host == "localhost" || bind.host == "::1" || isIPv4
             try check(
@@ -158,7 +158,7 @@ extension CachePeerConfiguration {
 }
 
 extension CachePeerConfiguration.Discovery {
-    /// One name stands for all peers, so that it has the address of each.
+    /// Whether discovery uses one DNS name, which is expected to list the address of every peer.
     fileprivate var isName: Bool {
         switch kind {
         case .dns, .services: true
@@ -166,7 +166,7 @@ extension CachePeerConfiguration.Discovery {
         }
     }
 
-    /// A function that finds addresses, or nil for `.none`.
+    /// Returns a function that looks up the peers' addresses, or nil for `.none`.
     fileprivate func source() throws(PeerCacheError) -> DiscoverySource? {
         switch kind {
         case .none: return nil

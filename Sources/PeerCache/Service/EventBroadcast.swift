@@ -1,8 +1,8 @@
 internal import PeerCacheEngine
 
-/// Hands each event to every subscriber, without waiting for any.
+/// Delivers membership events to all subscribers of ``CachePeer/events``, without waiting for slow ones.
 final class EventBroadcast: Sendable {
-    /// Weak: the stream owns its subscriber, and frees it when nobody keeps the stream.
+    /// A weak reference to a subscriber. The stream owns its subscriber, so releasing the stream ends the subscription.
     private struct Entry: Sendable { weak var subscriber: Subscriber? }
     private struct State {
         var entries: [Entry] = []
@@ -26,11 +26,11 @@ final class EventBroadcast: Sendable {
         state.withLock { $0.entries }.compactMap(\.subscriber).filter { !$0.isFinished }
     }
 
-    /// Those that still listen. For tests.
+    /// The number of active subscribers, for tests.
     var subscriberCount: Int { subscribers.count }
 
-    /// Not from two threads at once.
-    /// - Parameter members: gives those present after the event. Called when a subscriber is too slow, with no lock held.
+    /// Delivers an event to all subscribers. Calls must not be concurrent.
+    /// - Parameter members: Returns the members that are present after the event. It is called, with no lock held, if a buffer is full.
     func send(_ event: PeerEvent, members: () -> [PeerEvent.Member]) {
         if let name = EventName(event) { counts.add(name) }
         let slow = subscribers.filter { !$0.take(event) }
@@ -49,15 +49,15 @@ final class EventBroadcast: Sendable {
     }
 }
 
-/// The events that one stream has not given out yet.
+/// Buffers the undelivered events of one stream.
 private final class Subscriber: Sendable {
     private static let buffered = 1024
 
     private struct State {
-        /// Oldest first, from `first` on.
+        /// The buffered events, oldest first. The events before index `first` have already been delivered.
         var events: [PeerEvent] = []
         var first = 0
-        /// Who reads and has to wait: usually one.
+        /// The readers that are waiting for an event. There is usually at most one.
         var readers: [UnsafeContinuation<PeerEvent?, Never>] = []
         var isFinished = false
     }
@@ -65,7 +65,7 @@ private final class Subscriber: Sendable {
 
     var isFinished: Bool { state.withLock { $0.isFinished } }
 
-    /// False: there is no room.
+    /// Delivers or buffers an event. Returns false if the buffer is full.
     func take(_ event: PeerEvent) -> Bool {
         let (isTaken, reader): (Bool, UnsafeContinuation<PeerEvent?, Never>?) = state.withLock { state in
             if state.isFinished { return (true, nil) }
@@ -78,7 +78,7 @@ private final class Subscriber: Sendable {
         return isTaken
     }
 
-    /// Replaces the events that wait. If the reader has caught up meanwhile and waits itself, it gets the first one.
+    /// Replaces the buffered events. If a reader has caught up in the meantime and is waiting, it receives the first new event.
     func startOver(with events: [PeerEvent]) {
         let reader: UnsafeContinuation<PeerEvent?, Never>? = state.withLock { state in
             (state.events, state.first) = (events, state.readers.isEmpty ? 0 : 1)
@@ -87,14 +87,14 @@ private final class Subscriber: Sendable {
         reader?.resume(returning: events.first)
     }
 
-    /// Nil: there will be no more.
+    /// Waits for the next event. Returns nil once the stream has ended.
     func next() async -> PeerEvent? {
         await withUnsafeContinuation { continuation in
             let (event, isOver): (PeerEvent?, Bool) = state.withLock { state in
                 if state.first < state.events.count {
                     let event = state.events[state.first]
                     state.first += 1
-                    // Frees what was read when it is more than half: each event is moved at most once or so.
+                    // Compact the buffer once more than half of it has been read, which keeps the amortized cost per event constant.
                     if state.first * 2 > state.events.count {
                         state.events.removeFirst(state.first)
                         state.first = 0
@@ -108,7 +108,7 @@ private final class Subscriber: Sendable {
         }
     }
 
-    /// What waits is still given out.
+    /// Ends the stream. Buffered events are still delivered.
     func finish() {
         let readers = state.withLock { state in
             state.isFinished = true

@@ -1,8 +1,7 @@
 internal import PeerCacheEngine
 
-/// Log lines of membership events: members that come and go as info, what needs somebody's attention as warnings, the rest as debug.
+/// Logs membership events. Arrivals and departures are logged as info, problems that need attention as warnings, and the rest as debug.
 enum MembershipLog {
-    /// - Parameter clock: of this peer.
     static func write(_ event: MembershipEvent, _ view: () -> MembershipView?, _ clock: ClusterClock, to logger: Logger) {
         switch event {
         case .joined(let record): logger.info("peer joined", metadata: metadata(record))
@@ -40,7 +39,7 @@ enum MembershipLog {
         }
     }
 
-    /// Who is suspect, or died in the last two minutes, and was not started anew: at most ten. The dead are remembered for a day.
+    /// Lists up to ten members that are suspected or died in the last two minutes, unless they restarted. The dead are kept for a day.
     private static func lost(_ members: [Member], nowMilliseconds now: UInt64) -> String {
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {
@@ -62,7 +61,7 @@ enum MembershipLog {
 }
 
 extension ForeignReason {
-    /// What differs at the two, and where it is set.
+    /// A description of how the two peers differ and which setting to check.
     var advice: String {
         switch self {
         case .cluster: "it is of another cluster; compare `cluster` at both"

@@ -6,27 +6,27 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// The most memory that this process may have, and who says so: the machine, or the control groups (cgroups) that containers are made of.
+/// The most memory that this process may use, as limited by the machine or its container's cgroups. It bounds the `memory` setting.
 struct MemoryCeiling: Equatable {
     var bytes: UInt64
-    /// For messages: "the memory of this machine", or the file that sets the limit.
+    /// The origin of the limit, for messages. This is "the memory of this machine" or the file that sets the limit.
     var source: String
 
-    /// The smallest of the machine's memory and the limits of the process's groups. A group is bound by those around it as well.
-    /// - Parameter root: the folder in which `proc` and `sys` are; for tests.
+    /// Returns the smallest of the machine's memory and the limits of the process's cgroups and their ancestors.
+    /// - Parameter root: The directory that contains `proc` and `sys`. Tests override it.
     static func current(machineBytes: UInt64 = ProcessInfo.processInfo.physicalMemory, root: String = "") -> MemoryCeiling {
         var ceiling = MemoryCeiling(bytes: machineBytes, source: "the memory of this machine")
         for file in files(groups: text(root + "/proc/self/cgroup") ?? "") {
-            // Version 2 writes `max` for none, version 1 a number larger than any machine's memory.
+            // If there is no limit, cgroup v2 reports `max`, and v1 reports a number larger than any machine's memory.
             guard let bytes = text(root + file).flatMap({ UInt64($0) }), bytes < ceiling.bytes else { continue }
             ceiling = MemoryCeiling(bytes: bytes, source: "the limit in \(file)")
         }
         return ceiling
     }
 
-    /// The files that may hold a limit: of each group and all around it. A container often sees its own group as the root, under whatever path
-    /// the host has it; files that do not exist are left out by the reader.
-    /// - Parameter groups: lines of `number:controllers:path`. Version 2 has one, with the number 0 and no controllers.
+    /// Returns the files that may contain a limit for each cgroup and its ancestors. Some may not exist, and the caller skips those,
+    /// because a container often sees its own cgroup as the root regardless of its path on the host.
+    /// - Parameter groups: Lines of the form `number:controllers:path`. cgroup v2 has one line, with the number 0 and no controllers.
     private static func files(groups: String) -> [String] {
         groups.split(separator: "\n").flatMap { line -> [String] in
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
@@ -48,7 +48,7 @@ struct MemoryCeiling: Equatable {
         }
     }
 
-    /// Without the line feed at the end.
+    /// Reads a file and strips its trailing newline.
     private static func text(_ path: String) -> String? {
         (try? SmallFile.read(path)).map { String(decoding: $0.last == 0x0A ? $0.dropLast() : $0[...], as: UTF8.self) }
     }

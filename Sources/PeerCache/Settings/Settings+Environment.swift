@@ -10,7 +10,7 @@ extension Settings {
         "copies", "ttl", "hideKeys", "logLevel",
     ]
 
-    /// Variables of this package's manifest, scripts and tests, without the prefix. Each also covers longer names, such as `BENCH_SECRET`.
+    /// Variables used by this package's manifest, scripts and tests, without the prefix. For example, `BENCH` covers `BENCH_SECRET`.
     private static let developmentVariables = [
         "BENCH", "CHAOS", "CI", "DEPENDENCIES", "DOCS", "FUZZ", "GOLDEN", "HOSTILE_FRAMES", "NO_FILES", "OPERATIONS", "OPTIMIZE",
         "PAGES", "REGION_HISTORIES", "REHEARSAL", "RELEASED", "TESTS", "TRACES",
@@ -18,7 +18,7 @@ extension Settings {
     /// Variables in which this package's scripts take the path of a program. Any other value is probably meant as a setting.
     private static let programVariables = ["PEERCACHE_NODE", "PEERCACHE_REDIS_SERVER"]
 
-    /// Logs a warning for each variable that looks like a setting of PeerCache but is none. It is not an error, because other programs
+    /// Logs a warning for each variable that looks like a PeerCache setting but is unknown. This is not an error, because other programs
     /// and newer versions may use the same prefix.
     package func warnOfUnknownVariables(in environment: [String: String]) {
         let known = Self.names.map(Self.variable)
@@ -56,7 +56,7 @@ extension Settings {
     /// The upper-case letters and digits of a name.
     private static func normalized(_ variable: String) -> [Character] { Array(variable.uppercased().filter { $0.isLetter || $0.isNumber }) }
 
-    /// The known variable that differs by a typo, or else one that ends in the same word.
+    /// Returns the known variable that differs only by a typo or, failing that, a variable that ends in the same word.
     private static func closest(to variable: String, in known: [String]) -> String? {
         let typed = normalized(variable), suffix = typed.dropFirst("PEERCACHE".count)
         guard typed.count <= 64, suffix.count > 2 else { return nil }

@@ -4,14 +4,14 @@ internal import PeerCacheTransport
 extension Settings {
     /// How to treat a UTF-8 byte-order mark at the start of a secret.
     package enum ByteOrderMark: Sendable {
-        /// The mark stays, with a warning. Other peers may have read the same file, and the secret must match theirs.
+        /// Keeps the mark and logs a warning. Other peers may have read the same file, and the secret must match theirs.
         case significant
         case removed
-        /// The mark stays without a warning, because the consumer accepts the secret with and without it.
+        /// Keeps the mark without a warning, because the consumer accepts the secret with and without it.
         case tolerated
     }
 
-    /// Reads a secret from the file that the setting `name` + `File` names, or else from the setting `name` itself.
+    /// Reads a secret from the file given by the setting `name` + `File`, or else from the setting `name` itself.
     package func secret(_ name: String, byteOrderMark: ByteOrderMark = .significant) throws(PeerCacheError) -> String? {
         guard let (text, place) = try secretText(name) else { return nil }
         let hasMark = text.unicodeScalars.first == SettingText.byteOrderMark
@@ -32,7 +32,7 @@ extension Settings {
         return secret
     }
 
-    /// The text of a secret, and how messages refer to its source.
+    /// Returns the text of a secret, and a description of its source for messages.
     private func secretText(_ name: String) throws(PeerCacheError) -> (text: String, place: String)? {
         let file = name + "File"
         guard let path = text(file) else {

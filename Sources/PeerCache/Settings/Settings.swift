@@ -9,7 +9,7 @@ internal import PeerCacheCore
 /// the option and its variable, and never contain a password.
 package struct Settings: Sendable {
     private let config: ConfigReader
-    /// Command-line options, which take precedence. Nil if the program has no options for these settings.
+    /// The command-line options, which take precedence, or nil if the program has no options for these settings.
     private let options: [String: String]?
     /// Receives warnings about settings that are usable but probably not what was meant.
     package let logger: Logger
@@ -26,7 +26,7 @@ package struct Settings: Sendable {
     func rawText(_ name: String, isSecret: Bool = false) -> String? {
         if let text = options?[name] { return text }
         let key = ConfigKey([name])
-        // Files may have it as a number, a Boolean or a list.
+        // A configuration file may store the setting as a number, a Boolean or a list.
         var text: String? = config.string(forKey: key, isSecret: isSecret)
         if text == nil { text = config.int(forKey: key, isSecret: isSecret)?.description }
         if text == nil { text = config.double(forKey: key, isSecret: isSecret)?.description }
@@ -35,7 +35,7 @@ package struct Settings: Sendable {
         return text?.isEmpty == false ? text : nil
     }
 
-    /// The value without surrounding white space, quotation marks or a byte-order mark. Nil if it is not set.
+    /// Returns the value without surrounding whitespace, quotation marks or a byte-order mark, or nil if it is not set.
     package func text(_ name: String, isSecret: Bool = false) -> String? {
         guard let text = rawText(name, isSecret: isSecret).map(SettingText.cleaned) else { return nil }
         return text.isEmpty && options?[name] == nil ? nil : text
@@ -46,7 +46,7 @@ package struct Settings: Sendable {
         (text(name) ?? "").split { $0 == "," || $0.isNewline }.map(SettingText.cleaned).filter { !$0.isEmpty }
     }
 
-    /// A name that must be identical on all peers. It is used unchanged, with a warning if it looks wrong, because cleaning it would
+    /// Reads a name that must be identical on all peers. It is used unchanged, with a warning if it looks wrong, because cleaning it would
     /// split a cluster whose running peers all have the same stray characters.
     func identifier(_ name: String) -> String? {
         guard let text = rawText(name) else { return nil }
@@ -156,7 +156,7 @@ package struct Settings: Sendable {
         text.contains("@") || text.contains("://") || text.lowercased().contains("password=") ? "(redacted)" : "\"\(text)\""
     }
 
-    /// `--secret-file (PEERCACHE_SECRET_FILE)`; without a command line `peercache.secretFile (PEERCACHE_SECRET_FILE)`.
+    /// Names a setting for messages, as `--secret-file (PEERCACHE_SECRET_FILE)`, or with `peercache.secretFile` if there are no options.
     package func spelled(_ name: String) -> String {
         "\(options == nil ? "peercache.\(name)" : Self.option(name)) (\(Self.variable(name)))"
     }

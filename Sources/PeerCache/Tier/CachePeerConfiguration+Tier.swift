@@ -3,7 +3,7 @@ internal import PeerCacheRedisClient
 internal import PeerCacheTier
 
 extension CachePeerConfiguration {
-    /// A store behind the cluster: see `tier`.
+    /// The settings of a backing store behind the cluster. See the configuration's `tier` property.
     public struct Tier: Sendable {
         private enum Kind: Sendable {
             case redis(String)
@@ -13,25 +13,26 @@ extension CachePeerConfiguration {
         let keepFor: Duration
         let timeout: Duration
 
-        /// A server that speaks the protocol of Redis: Redis 5 or later, Valkey, Dragonfly. Give it `maxmemory-policy allkeys-lru` (Dragonfly:
-        /// `--cache_mode=true`), and no port that strangers reach.
+        /// Uses a Redis-compatible server (Redis 5 or later, Valkey or Dragonfly). Configure it with `maxmemory-policy allkeys-lru`
+        /// (Dragonfly: `--cache_mode=true`), and do not expose it to untrusted clients.
         /// - Parameters:
-        ///   - url: `redis://user:password@host:6379/0`; all but the host may be missing. One server that all peers reach: no replica, Sentinel or cluster.
-        ///   - keepFor: values without a time to live are kept for so long, 1 min...365 days. Default 7 days.
-        ///   - timeout: so long a read or write waits at most before this peer goes on without the tier, 10 ms...10 s; up to 100 ms more, and
-        ///     longer for values of megabytes. Default 200 ms.
+        ///   - url: A URL such as `redis://user:password@host:6379/0`, in which only the host is required. It must name a single server
+        ///     that all peers can reach, not a replica, Sentinel or cluster.
+        ///   - keepFor: How long the tier keeps values that have no time to live, 1 min...365 days. Defaults to 7 days.
+        ///   - timeout: How long a read or write waits before this peer continues without the tier, 10 ms...10 s. Defaults to 200 ms. The
+        ///     actual wait can be up to 100 ms longer, and longer still for values of several megabytes.
         public static func redis(_ url: String, keepFor: Duration = .seconds(604_800), timeout: Duration = .milliseconds(200)) -> Tier {
             Tier(kind: .redis(url), keepFor: keepFor, timeout: timeout)
         }
 
-        /// A store of the application's own. The other parameters are those of ``redis(_:keepFor:timeout:)``.
+        /// Uses a store that the application provides. The other parameters are the same as for ``redis(_:keepFor:timeout:)``.
         public static func store(
             _ store: any TierStore, keepFor: Duration = .seconds(604_800), timeout: Duration = .milliseconds(200)
         ) -> Tier {
             Tier(kind: .store(store), keepFor: keepFor, timeout: timeout)
         }
 
-        /// Checks the settings; opens nothing.
+        /// Validates the settings and creates the backend, without connecting to it.
         func makeStore(_ peer: CachePeerConfiguration) throws(PeerCacheError) -> any TierBackend {
             func check(_ isValid: Bool, _ property: String, _ value: Duration, _ allowed: String) throws(PeerCacheError) {
                 if !isValid { throw PeerCacheError(.invalidConfiguration, "tier: \(property) is \(value); \(allowed)") }
@@ -51,6 +52,7 @@ extension CachePeerConfiguration {
     }
 }
 
+/// Adapts an application's ``TierStore`` to the internal backend protocol.
 private struct CustomTier: TierBackend {
     let store: any TierStore
 

@@ -1,22 +1,22 @@
 internal import PeerCacheCore
 internal import PeerCacheTransport
 
-/// A ``TierStore`` in the memory of this process: an example, and a stand-in for tests. Several peers can share it. It keeps everything.
+/// An in-memory ``TierStore`` that serves as an example and a test double. Several peers can share one. It never evicts entries.
 public final class MemoryTierStore: TierStore {
     private struct Item {
         var value: [UInt8]
-        /// Nil: it does not end.
+        /// The monotonic expiry time, or nil if the item never expires.
         var end: Duration?
     }
     private let items = Lock<[[UInt8]: Item]>([:])
 
-    /// An empty store.
+    /// Creates an empty store.
     public init() {}
 
-    /// It loses nothing, so its state needs no second name.
+    /// Always returns the same dataset ID, because this store never loses a write.
     public func connect() async throws -> String { "memory" }
 
-    /// The newest value of each key.
+    /// Returns the newest value of each key, or nil if it is missing or has expired.
     public func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
         let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
         return items.withLock { items in
@@ -27,7 +27,7 @@ public final class MemoryTierStore: TierStore {
         }
     }
 
-    /// Stores what is not older than what is there.
+    /// Stores each entry unless its key already has a higher version, and returns whether each was stored.
     public func write(_ entries: [TierEntry]) async throws -> [Bool] {
         let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
         return items.withLock { items in
@@ -39,6 +39,6 @@ public final class MemoryTierStore: TierStore {
         }
     }
 
-    /// Entries, removals and what has ended included.
+    /// The number of entries, including removals and expired entries.
     public var count: Int { items.withLock { $0.count } }
 }

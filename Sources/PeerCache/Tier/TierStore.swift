@@ -1,45 +1,45 @@
-/// A store behind the cluster, which keeps values when all peers restart, or when they do not fit into their memory.
+/// A backing store behind the cluster, which keeps values when all peers restart or when the values do not fit in their memory.
 ///
-/// Only the owner of a key talks to it. Keys and values are bytes that mean nothing to the store; removals are entries, too. ``MemoryTierStore``
-/// is an example, and `checkTierStore` of the product PeerCacheTesting tries a store out.
+/// Only a key's owner accesses the key in the store. Keys and values are opaque bytes, and removals are stored as entries too.
+/// ``MemoryTierStore`` is an example, and `checkTierStore` in `PeerCacheTesting` tests an implementation.
 ///
-/// Operations that take longer than the tier's timeout are cancelled, and count as failed. After a failure ``connect()`` is called again, after a pause,
-/// before anything else. Until then the peers do without the store and remember what it has missed. About once a second one of them reads the floors
-/// of all caches, so that a store which drops what is read least keeps these.
+/// An operation that exceeds the tier's timeout is cancelled and counts as failed. After a failure, the peer pauses and calls ``connect()``
+/// before any other operation. Until then, it works without the store and tracks the writes that the store has missed. About once per
+/// second, one peer reads the watermark entry of every cache, so that a store that evicts rarely read entries keeps them.
 public protocol TierStore: Sendable {
-    /// Called before the first operation, and after each failure. Operations must not go to another server by themselves.
+    /// Connects to the store. Called before the first operation and after each failure. No other method may switch to another server.
     ///
-    /// - Returns: a name for the state of the data. It must be another one after writes may have been lost, as after a restart from a snapshot or a
-    ///   failover: peers then ignore all that was written before. A store that loses no confirmed write can always return the same.
+    /// - Returns: An ID of the dataset. It must change whenever writes may have been lost, as after a failover or a restart from a
+    ///   snapshot, so that peers ignore all earlier entries. A store that never loses an acknowledged write can always return the same ID.
     func connect() async throws -> String
 
-    /// The newest value of each key, in the order of the keys; nil: there is none.
+    /// Returns the newest value of each key, in the order of `keys`, with nil for a key that has no value.
     func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?]
 
-    /// Stores each entry, unless the store has one of the same key with a higher ``TierEntry/version``. Comparing and storing must be one step.
+    /// Stores each entry, unless its key already has a higher ``TierEntry/version``. The comparison and the write must be atomic.
     ///
-    /// If there is no room for an entry, the older one must go all the same, and the answer is true. The store may drop entries at any time.
-    /// - Returns: for each entry, false if there was one with a higher version.
+    /// If there is no room for an entry, the store must still remove the older one and return true. It may evict entries at any time.
+    /// - Returns: One result per entry, which is false if the store already had a higher version.
     func write(_ entries: [TierEntry]) async throws -> [Bool]
 }
 
-/// What a ``TierStore`` is to keep.
+/// An entry that a peer writes to a ``TierStore``.
 public struct TierEntry: Sendable, Hashable {
-    /// Up to 1,294 bytes, or 1,806 if the names of cluster and cache consist of colons. Begins with `peercache:1:`.
+    /// The key, which starts with `peercache:1:`. It has up to 1,294 bytes, or 1,806 if the cluster and cache names consist of colons.
     public let key: [UInt8]
-    /// At least 13 bytes. The longest has 34 more than the longest value of the caches.
+    /// The value, which has at least 13 bytes and at most 34 bytes more than the largest cache value.
     public let value: [UInt8]
-    /// After this time the entry is of no use, and the store should drop it. Nil: never.
+    /// The time after which the store should drop the entry, or nil if it never expires.
     public let lifetime: Duration?
 
     package init(key: [UInt8], value: [UInt8], lifetime: Duration?) {
         (self.key, self.value, self.lifetime) = (key, value, lifetime)
     }
 
-    /// 24 lower-case hexadecimal digits, to be compared as text: the higher one is newer. It is also part of the value.
+    /// The version, as 24 lowercase hexadecimal digits. Compare versions as strings, where higher is newer. The value also contains it.
     public var version: String { Self.version(of: value) }
 
-    /// The ``version`` of an entry by its value, for stores that keep nothing else.
+    /// Extracts the ``version`` from an entry's value, for stores that do not keep it separately.
     public static func version(of value: [UInt8]) -> String {
         let digits = Array("0123456789abcdef".utf8)
         return String(decoding: value.dropFirst().prefix(12).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
