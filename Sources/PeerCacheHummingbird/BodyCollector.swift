@@ -4,7 +4,7 @@ internal import Hummingbird
 internal import NIOCore
 internal import PeerCacheCore
 
-/// Gathers a body in memory, up to a bound.
+/// Buffers a response body in memory so that it can be cached. It throws if the body exceeds `bytesMax`.
 struct BodyCollector: ResponseBodyWriter {
     struct TooLong: Error {}
 
@@ -27,7 +27,7 @@ struct BodyCollector: ResponseBodyWriter {
         let isTooLong = body.state.withLock { state in
             state.isTooLong = state.isTooLong || buffer.readableBytes > bytesMax - state.bytes.readableBytes
             if !state.isTooLong {
-                // Mostly there is one buffer: no copy.
+                // Most bodies consist of one buffer, so avoid copying it.
                 if state.bytes.readableBytes == 0 { state.bytes = buffer } else { state.bytes.writeImmutableBuffer(buffer) }
             }
             return state.isTooLong

@@ -4,12 +4,12 @@ internal import Hummingbird
 internal import PeerCache
 
 extension HTTPField.Name {
-    /// What caches on the way did with a request (RFC 9211).
+    /// The header in which caches report how they handled a request (RFC 9211).
     static let cacheStatus = Self("Cache-Status")!
 }
 
 extension Response {
-    /// The same, with the word that the request went to the handler, and why.
+    /// Returns the response with a `Cache-Status` header that says why the request was forwarded to the handler.
     func forwarded(_ visit: Visit, _ reason: MissReason?) -> Response {
         let forward =
             switch reason {
@@ -22,7 +22,7 @@ extension Response {
         return marked("fwd=\(forward)\(detail)")
     }
 
-    /// The same, with the word that answers of this address are not kept.
+    /// The response with a `Cache-Status` header that says that the cache was bypassed.
     var bypassed: Response { marked("fwd=bypass") }
 
     private func marked(_ text: String) -> Response {

@@ -1,24 +1,21 @@
 #if Hummingbird
 public import HTTPTypes
 
-/// What a `Cache-Control` header says (RFC 9111, RFC 5861), as far as a shared cache heeds it.
+/// The `Cache-Control` directives that apply to a shared cache (RFC 9111, RFC 5861). All durations are in seconds.
 struct CacheDirectives: Sendable, Hashable {
     var noStore = false
     var noCache = false
     var isPrivate = false
     var isPublic = false
-    /// `must-revalidate`, `proxy-revalidate`, or `s-maxage`, which implies it: no stale answer.
+    /// Whether stale responses are forbidden by `must-revalidate`, `proxy-revalidate` or `s-maxage`.
     var mustRevalidate = false
-    /// Seconds.
     var maxAge: Int?
-    /// Seconds; for shared caches, before `maxAge`.
+    /// The value of `s-maxage`, which takes precedence over `maxAge`.
     var sharedMaxAge: Int?
-    /// Seconds.
     var staleWhileRevalidate: Int?
-    /// Seconds.
     var staleIfError: Int?
 
-    /// Directives that are not known have no effect, nor has what stands in quotes: `private="a, b"` counts as `private`.
+    /// Parses the header, ignoring unknown directives and quoted field lists. For example, `private="a, b"` counts as `private`.
     init(_ fields: HTTPFields) {
         for field in fields where field.name == .cacheControl {
             for part in field.value.utf8.split(separator: UInt8(ascii: ",")) { add(part) }
@@ -43,7 +40,7 @@ struct CacheDirectives: Sendable, Hashable {
         }
     }
 
-    /// Of several the shortest counts; one that is no number counts as zero, and none is longer than a year.
+    /// Parses a duration, and keeps the shortest if a directive is repeated. An invalid number counts as zero, and the maximum is a year.
     private static func shorter(_ seconds: Int?, _ text: Substring.UTF8View?) -> Int {
         let digits = Substring(text ?? "".utf8[...]).trimmed.filter { $0 != "\"" }
         let isNumber = !digits.isEmpty && digits.utf8.allSatisfy { 48...57 ~= $0 }
@@ -52,7 +49,7 @@ struct CacheDirectives: Sendable, Hashable {
 }
 
 extension Substring {
-    /// Without the spaces and tabs around it.
+    /// The text without surrounding spaces and tabs.
     var trimmed: Substring {
         let isBlank = { (character: Character) in character == " " || character == "\t" }
         guard let last = lastIndex(where: { !isBlank($0) }) else { return "" }
@@ -61,17 +58,17 @@ extension Substring {
 }
 
 extension HTTPField.Name {
-    /// `Cache-Tag`: up to 192 names, separated by commas or spaces. ``ResponseCache/removeAll(tagged:)`` removes a page by any of them.
-    public static let cacheTag = Self("Cache-Tag")!  // letters and a hyphen are a name
+    /// The `Cache-Tag` header, with up to 192 tags for ``ResponseCache/removeAll(tagged:)``, separated by commas or spaces.
+    public static let cacheTag = Self("Cache-Tag")!  // The literal is a valid field name.
 }
 
 extension HTTPFields {
-    /// The headers of the request that `Vary` names.
+    /// The request headers that `Vary` lists.
     var vary: [HTTPField.Name] {
         self[values: .vary].flatMap { $0.split(separator: ",") }.compactMap { HTTPField.Name(String($0.trimmed)) }
     }
 
-    /// The names in `Cache-Tag`, each once.
+    /// The tags in `Cache-Tag`, without duplicates.
     var cacheTags: [String] {
         var tags: [String] = [], seen: Set<String> = []
         for list in self[values: .cacheTag] {
@@ -83,12 +80,12 @@ extension HTTPFields {
     }
 }
 
-/// A date as servers write it, `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, section 5.6.7), to be compared with others.
+/// A comparable HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, section 5.6.7), used for `If-Modified-Since`.
 struct HTTPDate: Sendable, Comparable {
-    /// Year, month, day and time, each with a fixed number of digits.
+    /// The year, month, day and time as fixed-width numbers, so that string order is chronological order.
     private let digits: String
 
-    /// Nil: it is none, or has one of the two forms that are obsolete.
+    /// Returns nil if the text is not a date or uses one of the two obsolete formats.
     init?(_ text: String) {
         let parts = text.split(separator: " ")
         guard text.utf8.count == 29, parts.count == 6, parts[5] == "GMT", let month = Self.months.firstIndex(of: parts[2]) else {

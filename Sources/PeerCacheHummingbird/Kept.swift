@@ -4,47 +4,47 @@ internal import Hummingbird
 internal import NIOCore
 internal import PeerCache
 
-/// What the cache has under an address.
+/// The entry that a ``ResponseCache`` stores for a URL.
 enum Kept: Sendable {
     case page(Page)
-    /// There are several pages, under keys of their own.
+    /// The URL has several variants, each stored under its own key.
     case varies(Variants)
-    /// The last answer was for one client, an error, or slow: ask the handler at once, instead of waiting for what another client gets.
+    /// The last response was private, failed or was slow, so requests go straight to the handler instead of waiting for each other.
     case passes
-    /// As ``passes``, after a body that turned out to be too long.
+    /// Like ``passes``, but stored because the last body turned out to be too large.
     case streams
 }
 
-/// By which headers of the request the pages of an address differ. They always differ by scheme, too.
+/// The request headers that select between the variants of a URL. Variants always differ by scheme as well.
 struct Variants: Sendable {
-    /// Part of the pages' keys: when these variants are removed, nobody finds their pages any more.
+    /// A random ID that is part of each variant's key, so that removing this record makes all variants unreachable.
     var id = UInt64.random(in: .min ... .max)
     var names: [HTTPField.Name]
 
-    /// The key of the page for a request; nil: it is too long.
+    /// Returns the key of the variant for a request, or nil if the key is too long.
     func key(_ address: String, _ request: Request, _ visit: Visit) -> String? {
         var key = "\(address)\n\(String(id, radix: 36)) \(visit.scheme)"
         for name in names {
             key += "\n"
-            // An empty header is another one than none.
+            // Distinguish an empty header from a missing one.
             if let value = request.headers[name] { key += "=\(value)" }
         }
         return key.utf8.count <= ResponseCache.keyBytesMax ? key : nil
     }
 }
 
-/// Bytes of the cache that are no response.
+/// The error for cached bytes that are not a valid response.
 struct BadPage: Error {}
 
 extension ValueCodec<Kept> {
-    /// Numbers big endian, texts behind their length, the body last.
+    /// The codec for cached responses. Integers are big-endian, strings are length-prefixed, and the body comes last.
     static let kept = ValueCodec(
         name: "response-1",
         encode: { kept in
             var bytes = ByteBuffer()
             switch kept {
             case .passes: bytes.writeInteger(0 as UInt8)
-            // To older peers, which read only the first byte, it is the same.
+            // Older peers read only the first byte, so they treat this as `.passes`.
             case .streams: bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
             case .varies(let variants):
                 bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.names.count))

@@ -4,28 +4,28 @@ internal import Hummingbird
 internal import NIOCore
 internal import PeerCacheCore
 
-/// A response that is kept, ready to be sent: a near copy of it is decoded once and sent as it is.
+/// A cached response that is ready to send. The near cache keeps the decoded object, so a hit needs no further decoding.
 final class Page: Sendable {
-    /// Its body is one buffer.
+    /// The response, whose body is a single buffer.
     let response: Response
     let body: ByteBuffer
     let terms: Terms
-    /// By the cluster's time, in milliseconds since 1970.
+    /// The cluster time at which the response was generated, in milliseconds since 1970.
     let made: UInt64
     /// The ``Visit/scheme`` of the request that the page was made for, or nil if an earlier version of PeerCache stored it.
     let scheme: String?
-    /// The entity tag without the mark of weak ones.
+    /// The entity tag, without the `W/` prefix of a weak tag.
     let tag: Substring
     let lastModified: HTTPDate?
-    /// With its age, which changes once a second.
+    /// The response with its `Age` and `Cache-Status` headers, which is rebuilt when the age in seconds changes.
     private let aged: Lock<(seconds: UInt64, response: Response)>
 
     var status: HTTPResponse.Status { response.status }
 
-    /// - Parameter fields: an `ETag` is added if they have none. What is meant for one connection is left out.
+    /// Creates a page. It removes hop-by-hop headers from `fields`, and adds an `ETag` to a 200 response that has none.
     init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, terms: Terms, made: UInt64, scheme: String?) {
         var fields = fields
-        // Connection headers (RFC 9111, section 3.1), and what is added when it is sent.
+        // Remove the hop-by-hop headers (RFC 9111, section 3.1) and the headers that are added when the page is sent.
         fields.removeAll { field in
             switch field.name {
             case .connection, .transferEncoding, .trailer, .upgrade, .te, .date, .age: true
@@ -33,7 +33,7 @@ final class Page: Sendable {
             }
         }
         if !fields.contains(.eTag), status == .ok {
-            // A weak one: what comes behind may compress the body.
+            // Use a weak tag, because other middleware may still compress the body.
             fields[.eTag] = "W/\"\(String(body.withUnsafeReadableBytes { publicHash($0) }, radix: 36))\""
         }
         let response = Response(status: status, headers: fields, body: ResponseBody(byteBuffer: body))
@@ -47,7 +47,7 @@ final class Page: Sendable {
         aged = Lock((.max, response))
     }
 
-    /// - Parameter now: nil: it has just been made for this request.
+    /// Returns the response for a request. Pass nil for `now` if the page was just generated for this request.
     func answer(to request: Request, _ visit: Visit, now: UInt64?) -> Response {
         var answer = response
         if let now {
@@ -56,7 +56,7 @@ final class Page: Sendable {
                 if aged.seconds != seconds {
                     aged.seconds = seconds
                     aged.response.headers[.age] = String(seconds)
-                    // Below zero: it is stale.
+                    // A negative value means that the page is stale.
                     let left = Int64(terms.freshMilliseconds / 1000) - Int64(seconds)
                     aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(left)"]
                 }
@@ -75,10 +75,10 @@ final class Page: Sendable {
 
     private func age(_ now: UInt64) -> UInt64 { now > made ? now - made : 0 }
 
-    /// Fresh, or not longer stale than it may be.
+    /// Whether the page is fresh or within its stale-while-revalidate window.
     func isUsable(_ now: UInt64) -> Bool { age(now) <= terms.freshMilliseconds + terms.staleMilliseconds }
 
-    /// The page as it is sent in place of an error; nil: it is too old.
+    /// Returns a copy of the page to serve instead of an error, or nil if its stale-if-error window has passed.
     func standIn(_ now: UInt64) -> Page? {
         guard age(now) <= terms.freshMilliseconds + terms.errorMilliseconds else { return nil }
         var terms = terms

@@ -4,27 +4,25 @@ internal import NIOCore
 public import PeerCache
 internal import PeerCacheTransport
 
-/// Hummingbird's storage for sessions and other values that outlive a request, in a cache that all instances share.
+/// A Hummingbird `PersistDriver` that stores sessions and other values in a cache that all instances share.
 ///
 /// ```swift
 /// let sessions = PeerCachePersistDriver(peer)
 /// try await sessions.set(key: "session.\(id)", value: user, expires: .seconds(3_600))
 /// ```
-/// Values are kept as JSON. Every read asks the key's owner, so each instance sees at once what another one has written.
+/// Values are stored as JSON. Every read goes to the key's owner, so a write is immediately visible on all instances. A session ID is a
+/// credential, so keys are treated as secret (``PeerCache/CacheOptions/keysAreSecret``) and the cache stores their SHA-256 hashes.
 ///
-/// Anybody who knows the id of a session can use it. So keys are secret (``PeerCache/CacheOptions/keysAreSecret``), and the cache stores
-/// their SHA-256.
-///
-/// Its methods throw ``PeerCache/PeerCacheError``, and what Hummingbird asks for: `PersistError.duplicate` and `.invalidConversion`. If no peer that could
-/// have a value answers, reads throw `.peerUnreachable`.
+/// The methods throw ``PeerCache/PeerCacheError``, as well as `PersistError.duplicate` and `.invalidConversion` where Hummingbird requires
+/// them. If none of the peers that could have a value responds, reads throw `.peerUnreachable`.
 public struct PeerCachePersistDriver: PersistDriver {
     private let cache: ByteCache
 
-    /// Registers the cache.
+    /// Creates a driver and registers its cache with the peer.
     /// - Parameters:
-    ///   - name: the cache's name, 1...128 bytes of UTF-8.
-    ///   - options: `ttl` is for values that are written without an expiry; `nearFor` has no effect. By default three peers hold a value,
-    ///     and two of them before a write returns: a peer that is killed takes nothing with it. If the options make the cache strict,
+    ///   - name: The name of the cache, 1...128 bytes of UTF-8.
+    ///   - options: The cache's options. `ttl` applies to values written without an expiry, and `nearFor` is ignored. By default, a value
+    ///     has three replicas and two must acknowledge a write, so it survives a crash. If the options make the cache strict,
     ///     ``create(key:value:expires:)`` throws, and so does ``set(key:value:expires:)`` without an expiry.
     public init(_ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2)) {
         var options = options
@@ -33,9 +31,9 @@ public struct PeerCachePersistDriver: PersistDriver {
         cache = ByteCache(peer, name, options: options)
     }
 
-    /// Stores a value if the key has none. Of several that try at once, on whatever instances, one succeeds.
-    /// - Parameter expires: from now on; nil: as the options say, which is never by default.
-    /// - Throws: `PersistError.duplicate` if the key has a value.
+    /// Stores a value if the key has none. If several callers in the cluster try this concurrently, only one succeeds.
+    /// - Parameter expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
+    /// - Throws: `PersistError.duplicate` if the key already has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value), places = try await Places(key, cache)
         guard try await !isHeld(places.other) else { throw PersistError.duplicate }
@@ -45,12 +43,11 @@ public struct PeerCachePersistDriver: PersistDriver {
         }
     }
 
-    /// Stores a value, whatever the key had.
+    /// Stores a value, replacing any existing one.
     ///
-    /// If a value with an expiry has been removed, a `set` without `expires` stores nothing under its key until that value would have
-    /// expired, ten minutes at most. So a request that began before a logout does not bring the session back.
-    /// - Parameter expires: counted from now. If it is nil, the value expires when the old one would have or, if there is no old one, after
-    ///   the `ttl` of the options.
+    /// After a value with an expiry is removed, a `set` without `expires` is ignored until that value would have expired, for at most ten
+    /// minutes. This prevents a request that began before a logout from restoring the session.
+    /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value gets the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
         if isOver(expires) { return try await remove(key: key) }
@@ -65,18 +62,18 @@ public struct PeerCachePersistDriver: PersistDriver {
         for place in [places.other, places.own] {
             if try await cache.change(place, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
         }
-        // This one throws if nobody answers: a logout must not be undone.
+        // Let this read throw if no replica responds, because ignoring the error could undo a logout.
         guard try await cache.get(places.removal) == nil else { return }
         try await cache.change(places.own) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
 
-    /// The value of a key; nil: it has none, or that has expired.
-    /// - Throws: `PersistError.invalidConversion` if the value is of another type.
+    /// Returns the value of a key, or nil if it is missing or has expired.
+    /// - Throws: `PersistError.invalidConversion` if the value has a different type.
     public func get<Object: Codable & Sendable>(key: String, as type: Object.Type) async throws -> Object? {
         try await getWithTTL(key: key, as: type)?.object
     }
 
-    /// As ``get(key:as:)``, with what is left of the value's life; nil: it does not expire.
+    /// Returns a value like ``get(key:as:)``, together with its remaining time to live, which is nil if it does not expire.
     public func getWithTTL<Object: Codable & Sendable>(
         key: String, as type: Object.Type
     ) async throws -> (object: Object, ttl: Duration?)? {
@@ -84,22 +81,22 @@ public struct PeerCachePersistDriver: PersistDriver {
         do { return (try ValueCodec<Object>.json.decode(held.value), held.ttl) } catch { throw PersistError.invalidConversion }
     }
 
-    /// Removes a key, if it is there.
+    /// Removes a key if it is present.
     public func remove(key: String) async throws {
         guard key.utf8.count <= Self.keyBytesMax else { return }
         let places = try await Places(key, cache)
-        // Before the removal, which counts also if this fails.
+        // Write the removal marker first. Errors are ignored, because the value must be removed regardless.
         if let ttl = try? await find(places)?.ttl { try? await cache.set(places.removal, ByteBuffer(), ttl: min(ttl, .seconds(600))) }
         try await cache.remove(places.plain)
         try await cache.remove(places.hashed)
     }
 
-    /// Longer ones come from clients, in a cookie, and have no value.
+    /// The maximum key length. Clients can send longer keys in a cookie, and those are treated as missing.
     private static let keyBytesMax = 1024
 
     private func find(_ places: Places) async throws -> ByteCache.Held? {
         var unanswered: PeerCacheError?
-        // The third time as it may have moved meanwhile.
+        // Check the hashed key again at the end, because the value may have moved there in the meantime.
         for place in [places.hashed, places.plain, places.hashed] {
             do {
                 if let held = try await cache.get(place) { return held }
@@ -109,15 +106,15 @@ public struct PeerCachePersistDriver: PersistDriver {
         return nil
     }
 
-    /// For the other places of a key that is written. They are nearly always empty, so if their owner is silent and no copy has a value, the
-    /// write goes on.
+    /// Checks whether the alternative location of a key has a value before a write. That location is almost always empty, so it counts as
+    /// empty if no replica responds, and the write proceeds.
     private func isHeld(_ place: [UInt8]) async throws -> Bool {
         do { return try await cache.get(place) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
         }
     }
 
-    /// A value that expires at once is none.
+    /// Whether a value would expire immediately, in which case it is not stored.
     private func isOver(_ expires: Duration?) -> Bool { expires.map { $0 <= .zero } ?? false }
 
     private func encode<Object: Codable & Sendable>(_ value: Object) throws -> ByteBuffer {
@@ -127,26 +124,27 @@ public struct PeerCachePersistDriver: PersistDriver {
     }
 }
 
-/// Where the value of a key may be: under the key's hash, or under the key itself, where earlier versions look and store. As long as one of those is in the
-/// cluster, new values are stored for it to find, and after that under hashes. What is still under its key stays valid, and moves with its next write that
-/// has an expiry. It never moves back: of two instances that see the last earlier version go at different moments, none removes what the other writes.
+/// The cache keys under which a value may be stored: the hash of its key, or the plain key, which earlier versions use. While any such
+/// version is in the cluster, new values use the plain key so that it can find them. Afterwards they use the hash. A value under its plain
+/// key stays valid, and moves to the hash with the next write that has an expiry. It never moves back, so two instances that notice the end
+/// of the upgrade at different times cannot remove each other's writes.
 private struct Places {
     let hashed: [UInt8]
     let plain: [UInt8]
-    /// Where it is noted that a value with an expiry was removed.
+    /// The key of the marker that records the removal of a value with an expiry.
     let removal: [UInt8]
-    /// New values are stored under their keys.
+    /// Whether new values are stored under the plain key.
     let isPlain: Bool
 
     init(_ key: String, _ cache: ByteCache) async throws {
         plain = Array(key.utf8)
         let hash = Cryptography.sha256(plain)
-        // No text has these first bytes in UTF-8, so nobody can use a hash as the key of a session.
+        // These prefix bytes never occur in UTF-8, so a client cannot pass a hash as a session ID.
         (hashed, removal) = ([0xFF] + hash, [0xFE] + hash)
         isPlain = try await cache.meetsPlainKeys()
     }
 
-    /// Of new values.
+    /// The key under which new values are stored.
     var own: [UInt8] { isPlain ? plain : hashed }
     var other: [UInt8] { isPlain ? hashed : plain }
 }

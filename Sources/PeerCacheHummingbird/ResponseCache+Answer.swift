@@ -6,18 +6,18 @@ internal import PeerCache
 internal import PeerCacheCore
 
 extension ResponseCache {
-    /// So long it is remembered by which headers the pages of an address differ, or that there are none. An answer that may be kept ends the latter;
-    /// without one, clients wait for one another once a day.
+    /// How long the cache remembers that a URL has variants or is uncacheable. A cacheable response clears the uncacheable marker early.
+    /// Otherwise, requests for such a URL wait for each other once a day.
     private static let rememberedFor = Duration.seconds(86_400)
-    /// So long bodies without a length are streamed after one that was too long. Then one is collected again.
+    /// How long bodies of unknown length are streamed after one was too large. Afterwards, the cache tries buffering again.
     private static let streamedFor = Duration.seconds(3_600)
-    /// So long a stale page is sent after an error before the handler is asked again.
+    /// How long a stale page is served after an error before the handler is retried.
     private static let pauseAfterError = Duration.seconds(2)
-    /// Keys that are looked at for one request: the address, its variant, and each again when something had to be removed.
+    /// The most lookups per request, which covers the URL, its variant, and retries of both after a removal.
     private static let looksMax = 6
 
-    /// Answers a request from the cache, or by the handler.
-    /// - Parameter handler: may be called twice: a body that turns out to be too long is made again, to be streamed.
+    /// Serves a request from the cache, or from the handler on a miss.
+    /// - Parameter handler: Generates the response. It is called a second time to stream a body that turns out to be too large.
     func answer(
         _ request: Request, _ visit: Visit, _ address: String, by handler: (Request) async throws -> Response
     ) async throws -> Response {
@@ -29,7 +29,7 @@ extension ResponseCache {
                     kept = try await pages.get(key)
                 } else {
                     kept = try await pages.getOrLoad(key) { old in
-                        // Not before: most requests find their page, and copying this costs more than that.
+                        // Create this only on a miss, because copying its fields costs more than a cache hit.
                         var own = Load(cache: self, visit: visit, address: address, variants: variants, removed: removed)
                         defer { load = own }
                         return try await own.run(request, replacing: old, by: handler)
@@ -42,15 +42,15 @@ extension ResponseCache {
                     removed = old
                     continue
                 }
-                // Whoever comes next need not wait as long for a slow handler.
+                // Mark the URL as uncacheable, so that later requests do not also wait for the slow handler.
                 if (error as? PeerCacheError)?.code == .loadTimedOut { try? await pages.set(key, .passes, ttl: Self.rememberedFor) }
-                // The cache cannot answer: the site does without.
+                // The cache is unavailable, so fall back to the handler.
                 break
             }
             if let own = load?.answer { return try own.get().forwarded(visit, pages.lastMiss(key)) }
             switch kept {
             case .page(let page) where !page.matchesScheme(of: visit):
-                // From now on the address has a variant for each scheme, so that removing the address still removes all of its pages.
+                // Give the URL one variant per scheme from now on, so that removing the URL still removes all of its pages.
                 let byScheme = Variants(names: [])
                 guard variants == nil, let variant = byScheme.key(address, request, visit),
                     (try? await pages.set(address, .varies(byScheme), ttl: Self.rememberedFor)) != nil
@@ -65,7 +65,7 @@ extension ResponseCache {
                 } else if page.isUsable(now) {
                     return page.answer(to: request, visit, now: now)
                 } else {
-                    // Whoever asks the handler is about to remove it.
+                    // The page is too stale, and the request that regenerates it is about to remove it.
                     try await Task.sleep(for: .milliseconds(5))
                 }
             case .varies(let found):
@@ -79,30 +79,30 @@ extension ResponseCache {
         return try await handler(request)
     }
 
-    /// Asks the handler at once. When its answers are for all again, the next request may keep one.
-    /// - Parameter isLong: a body without a length is taken for too long.
+    /// Calls the handler directly. If the response is cacheable, it clears the URL's marker so that the next request can cache one.
+    /// - Parameter isLong: Whether to assume that a body of unknown length is too large.
     private func pass(
         _ request: Request, _ visit: Visit, _ key: String, isLong: Bool = false, by handler: (Request) async throws -> Response
     ) async throws -> Response {
         let response = try await handler(request).bypassed, length = response.body.contentLength ?? (isLong ? .max : 0)
         guard !visit.isHead, length <= bodyBytesMax, Terms(response, to: visit, options) != nil else { return response }
-        // Meanwhile another request may have kept a page.
+        // Another request may have cached a page in the meantime.
         if case .page? = try? await pages.get(key) { return response }
         try? await pages.remove(key)
         return response
     }
 
-    /// One request that asks the handler, while others may wait for what it gets.
+    /// Calls the handler for one request after a miss and decides what to cache. Other requests may be waiting for the result.
     private struct Load {
         let cache: ResponseCache
         let visit: Visit
         let address: String
-        /// What the key is made from; nil: it is the address.
+        /// The variants from which the key is derived, or nil if the key is the URL itself.
         let variants: Variants?
-        /// An old page that is only good in place of an error. It is taken out of the cache before the handler is asked, so that others wait for the
-        /// new one.
+        /// A stale page that may only be served instead of an error. It is removed from the cache before the handler runs, so that other
+        /// requests wait for the new page.
         var removed: Page?
-        /// What the handler answered to this very request.
+        /// The handler's response to this particular request.
         var answer: Result<Response, any Error>?
 
         mutating func run(
@@ -113,7 +113,7 @@ extension ResponseCache {
             if let held, !held.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
                 removed = held
-                // This caller has not failed, and comes again.
+                // Give up the load without reporting a failure. The caller then retries.
                 throw CancellationError()
             }
             let began = cache.now
@@ -126,7 +126,7 @@ extension ResponseCache {
                 let isAnswer = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
                 if !isAnswer, !(error is CancellationError), let standIn = standIn(for: held, request) { return standIn }
                 answer = .failure(error)
-                // Whoever was cancelled leaves the others to themselves.
+                // If this request was cancelled, rethrow so that a waiting request takes over the load.
                 if error is CancellationError { throw error }
                 return passes()
             }
@@ -134,7 +134,7 @@ extension ResponseCache {
 
         private func key(_ request: Request) -> String { variants?.key(address, request, visit) ?? address }
 
-        /// For those who wait, and for those who come.
+        /// Returns the marker that sends waiting requests, and later ones if it is stored, straight to the handler.
         private func passes(isStored: Bool = true) -> Loaded<Kept> {
             Loaded(.passes, ttl: ResponseCache.rememberedFor, isStored: isStored)
         }
@@ -143,7 +143,7 @@ extension ResponseCache {
             let now = cache.now
             guard let page = old?.standIn(now) else { return nil }
             var response = page.answer(to: request, visit, now: now)
-            // Without the word that this was a hit: the handler was asked.
+            // Remove the `Cache-Status` entry for a hit, because the handler was called.
             response.headers[values: .cacheStatus] = page.response.headers[values: .cacheStatus]
             answer = .success(response)
             return Loaded(.page(page), ttl: ResponseCache.pauseAfterError, tags: page.response.headers.cacheTags)
@@ -159,7 +159,7 @@ extension ResponseCache {
             let remaining = Duration.milliseconds(terms.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
             terms.freshMilliseconds = age + max(1, jitter.shorten(remaining, hash: publicHash(address), clock: began).wholeMilliseconds)
             if let more = moreVariants(response) {
-                // This answer is not kept: its key was another one.
+                // This response is not cached, because it was loaded under a key that lacks the new `Vary` headers.
                 guard variants != nil else { return Loaded(.varies(more), ttl: ResponseCache.rememberedFor) }
                 try? await cache.pages.set(address, .varies(more), ttl: ResponseCache.rememberedFor)
                 return passes(isStored: false)
@@ -191,7 +191,7 @@ extension ResponseCache {
             return Loaded(.page(page), ttl: .milliseconds(terms.freshMilliseconds - age), tags: response.headers.cacheTags)
         }
 
-        /// Nil: the key has all headers that the response says it depends on.
+        /// Returns new variants if the response varies on headers that the key does not include yet, and nil otherwise.
         private func moreVariants(_ response: Response) -> Variants? {
             let known = variants?.names ?? []
             var names = known

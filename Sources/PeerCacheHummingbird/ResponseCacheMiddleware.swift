@@ -2,18 +2,17 @@
 internal import HTTPTypes
 public import Hummingbird
 
-/// Sends responses from a ``ResponseCache`` where `Cache-Control` and its kin allow it, and keeps those that may be kept.
+/// Middleware that serves and stores responses in a ``ResponseCache``, as far as `Cache-Control` and related headers allow.
 ///
 /// Add it after middleware that must see every request, such as logging and CORS, and before middleware whose work the cache should save,
-/// such as compression. It answers `GET` and `HEAD`, and removes the page of an address that another method has changed.
+/// such as compression. It serves `GET` and `HEAD` requests, and removes a URL's page when another method changes it.
 public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware {
     private let cache: ResponseCache
 
-    /// Several routers and groups may share one cache.
+    /// Creates middleware that uses `cache`. Several routers and groups can share one cache.
     public init(_ cache: ResponseCache) { self.cache = cache }
 
-    /// Called by the router.
-    /// - Throws: what `next` throws.
+    /// Serves the request from the cache, or passes it to `next`. Rethrows any error from `next`.
     @concurrent
     public func handle(
         _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
@@ -26,7 +25,7 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
         }
         return try await cache.answer(request, visit, address) { request in
             var response = try await cache.asking(address) { try await next(request, context) }
-            // Hummingbird's compression does not say so.
+            // Hummingbird's compression middleware does not set `Vary` itself.
             if response.headers.contains(.contentEncoding), !response.headers.vary.contains(.acceptEncoding) {
                 response.headers[values: .vary].append("Accept-Encoding")
             }

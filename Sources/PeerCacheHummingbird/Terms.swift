@@ -4,27 +4,27 @@ internal import Hummingbird
 internal import PeerCache
 internal import PeerCacheStore
 
-/// For whom and for how long a response may be kept.
+/// The caching policy of a response, which says which clients may receive it and for how long.
 struct Terms: Sendable, Hashable {
-    /// Who may get an answer that was made for somebody else.
+    /// The requests that may receive a response that was generated for another client.
     enum Audience: UInt8, Sendable {
-        /// The response says nothing: those who send neither cookies nor credentials.
+        /// Requests without cookies or credentials. This applies if the response specifies no lifetime.
         case strangers
-        /// It has an age: those who send no credentials.
+        /// Requests without credentials. This applies if the response has `max-age` or `s-maxage`.
         case visitors
-        /// It is `public`.
+        /// All requests. This applies if the response is `public`.
         case everyone
     }
     var audience: Audience
-    /// So long it is fresh, from when it was made.
+    /// How long the response is fresh after it was generated.
     var freshMilliseconds: UInt64
-    /// So long after that it may be sent while a new one is made.
+    /// How long the response may be served after it expires, while it is being regenerated.
     var staleMilliseconds: UInt64
-    /// So long after that it may be sent in place of an error.
+    /// How long the response may be served after it expires, instead of an error.
     var errorMilliseconds: UInt64
 
-    /// Nil: the response is for nobody else.
-    /// - Parameter options: of the cache; `ttl` is for responses that say nothing, `staleFor` the bound for all.
+    /// Derives the policy from a response, or returns nil if the response cannot be shared.
+    /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
     init?(_ response: Response, to visit: Visit, _ options: CacheOptions) {
         let fields = response.headers, directives = CacheDirectives(fields)
         let isDescribed: Bool
@@ -41,7 +41,7 @@ struct Terms: Sendable, Hashable {
         if let seconds {
             freshMilliseconds = UInt64(seconds) * 1000
         } else {
-            // Who writes only `Expires` mostly means that it has expired.
+            // Do not cache a response with only `Expires`, because that header is mostly used to mark a response as already expired.
             guard !isDescribed, !fields.contains(.expires), let ttl = options.ttl else { return nil }
             freshMilliseconds = ttl.wholeMilliseconds
         }
@@ -74,7 +74,7 @@ extension Terms.Audience {
 }
 
 extension Duration {
-    /// Zero for what is negative.
+    /// The duration in whole milliseconds, or zero if it is negative.
     var wholeMilliseconds: UInt64 {
         let (seconds, attoseconds) = components
         guard seconds >= 0, attoseconds >= 0 else { return 0 }

@@ -2,12 +2,12 @@
 internal import HTTPTypes
 internal import Hummingbird
 
-/// What the cache must know of a request, from one pass over its header.
+/// The properties of a request that affect caching, collected in one pass over its headers.
 struct Visit {
     var isHead = false
     var hasAuthorization = false
     var hasCookie = false
-    /// The client wants an answer that is made for it: `no-cache`, or `max-age=0`, which browsers send for "reload".
+    /// Whether the client demands a new response with `no-cache` or `max-age=0`, which browsers send on reload.
     var wantsNew = false
     /// The scheme of the connection, followed by the schemes that proxies report. Responses are only shared between requests with the same
     /// value, because a cached redirect to https would otherwise be sent to https clients as well. The proxies' headers do not replace
@@ -15,7 +15,7 @@ struct Visit {
     private(set) var scheme: String
     private var isConditional = false
 
-    /// Nil: the request has nothing to do with the cache. It neither reads nor is answered for all.
+    /// Returns nil if the request bypasses the cache, so that it is neither served from the cache nor stored.
     init?(_ request: Request) {
         scheme = request.head.scheme ?? ""
         switch request.method {
@@ -25,7 +25,7 @@ struct Visit {
         }
         for field in request.headers {
             let name = field.name.canonicalName
-            // Most names differ in their length.
+            // Compare lengths first, which rules out most names cheaply.
             switch name.utf8.count {
             case 5 where name == "range", 8 where name == "if-match", 19 where name == "if-unmodified-since": return nil
             case 6 where name == "cookie": hasCookie = true
@@ -47,7 +47,7 @@ struct Visit {
         }
     }
 
-    /// Whether the client has what the cache holds (RFC 9110, section 13.1).
+    /// Whether the request's conditional headers show that the client already has the page (RFC 9110, section 13.1).
     func has(_ page: Page, _ request: Request) -> Bool {
         guard isConditional, page.status == .ok else { return false }
         let tags = request.headers[values: .ifNoneMatch]
@@ -60,7 +60,7 @@ struct Visit {
 }
 
 extension String {
-    /// The parts of an `If-None-Match` header. A tag may have commas.
+    /// The entity tags in an `If-None-Match` header. A quoted tag may contain commas.
     fileprivate var entityTags: [Substring] {
         var isQuoted = false
         return split { character in
@@ -71,12 +71,12 @@ extension String {
 }
 
 extension Substring {
-    /// An entity tag without the mark that says that it is a weak one.
+    /// The entity tag without the `W/` prefix of a weak tag.
     var withoutWeakness: Substring { hasPrefix("W/") ? dropFirst(2) : self }
 }
 
 extension Request {
-    /// As it goes to the handler: with conditions it could say "not modified", which is no answer for others.
+    /// The request without its conditional headers. Otherwise the handler could return a 304, which cannot be shared with other clients.
     var unconditional: Request {
         var head = head
         head.headerFields[.ifNoneMatch] = nil

@@ -12,7 +12,7 @@ package enum CodingStack {
     /// The size that is assumed if the system does not report one.
     private static let smallestStackBytes = 128 * 1024
 
-    /// How many levels fit on the current thread's stack. Nil if every permitted value fits.
+    /// The number of levels that fit on the current thread's stack, or nil if every permitted value fits.
     private static var levelsMax: Int? {
         let levels = max(peercache_stack_bytes(), smallestStackBytes) / bytesPerLevel
         return levels < Nesting.containersMax ? levels : nil
@@ -50,6 +50,7 @@ private func callClosure(at address: UnsafeMutableRawPointer) -> UnsafeMutableRa
     return nil
 }
 
+/// The error thrown when a deeply nested value needs a larger stack and no thread can be created.
 struct LargeStackUnavailable: Error, CustomStringConvertible {
     var description: String { "The value is nested too deeply for this thread's stack, and a new thread could not be created." }
 }

@@ -1,4 +1,4 @@
-/// Bytes of MessagePack in the making. The format: <https://msgpack.org>.
+/// The output buffer of the encoder, which writes primitive values in the MessagePack format (<https://msgpack.org>).
 final class MessagePackBuffer {
     var bytes: [UInt8] = []
 
@@ -6,7 +6,7 @@ final class MessagePackBuffer {
 
     func write(_ value: Bool) { bytes.append(value ? 0xc3 : 0xc2) }
 
-    /// In the shortest form.
+    /// Writes an integer in its shortest representation.
     func write(_ value: some FixedWidthInteger) {
         if value >= 0 {
             switch UInt64(truncatingIfNeeded: value) {
@@ -58,7 +58,7 @@ final class MessagePackBuffer {
         withUnsafeBytes(of: value.bigEndian) { bytes.append(contentsOf: $0) }
     }
 
-    /// What stands before the elements of an array, or before the keys and values of a map.
+    /// Returns the header that precedes the elements of an array or the entries of a map.
     static func header(isMap: Bool, count: Int) -> [UInt8] {
         let count = UInt32(clamping: count)
         if count < 16 { return [(isMap ? 0x80 : 0x90) | UInt8(count)] }
@@ -67,9 +67,8 @@ final class MessagePackBuffer {
     }
 }
 
-/// The integer types that `Codable` containers have a method for, apart from those of 128 bits, which MessagePack cannot represent.
-///
-/// A single method that is generic over this protocol satisfies all ten requirements of a container.
+/// The integer types that `Codable` containers have a method for, except the 128-bit types, which MessagePack cannot represent. One method
+/// that is generic over this protocol satisfies all ten of a container's requirements.
 protocol MessagePackInteger: FixedWidthInteger, Codable {}
 
 extension Int: MessagePackInteger {}

@@ -4,7 +4,7 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// Decodes the value that begins at an offset. Keeps the bytes, as types may keep their decoder.
+/// Decodes the value that starts at an offset in the input. It retains the input, because a `Decodable` type may keep its decoder.
 final class MessagePackDecoder: Decoder {
     fileprivate let source: MessagePackSource
     fileprivate let offset: Int
@@ -58,7 +58,7 @@ final class MessagePackDecoder: Decoder {
         var entries = MessagePackEntries()
         for _ in 0..<count {
             let (key, value) = try read { try source.item(at: next) }
-            // Other programs may have keys that are no text. No type here asks for them.
+            // Other encoders may write keys that are not strings. Skip those, because a `CodingKey` cannot refer to them.
             if case .text(let name) = key { entries.add(name, value, source) }
             next = try read { try source.end(of: source.end(of: next)) }
         }
@@ -75,7 +75,7 @@ final class MessagePackDecoder: Decoder {
         return try Value(from: self)
     }
 
-    /// Nil: an array of numbers, perhaps.
+    /// Returns the bytes of a binary item, or nil for any other item, such as bytes encoded as an array of numbers.
     private func binary() throws -> ArraySlice<UInt8>? {
         if case .binary(let range) = try item().item { source.binary(range) } else { nil }
     }
@@ -133,13 +133,13 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
     func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number { try integer(type) }
 }
 
-/// The keys of a map and where their values begin.
+/// An index of a map's keys and the offsets of their values.
 private struct MessagePackEntries {
-    /// From so many on a key is looked up by its hash: whoever sent the bytes decides how many there are.
+    /// The number of keys from which lookups use a hash table instead of a linear search, because the sender controls the map's size.
     private static let listMax = 24
 
     private(set) var all: [(name: Range<Int>, value: Int)] = []
-    private var byName: [String: Int] = [:]  // looked up, never iterated
+    private var byName: [String: Int] = [:]  // Never iterated, so its order does not matter.
 
     mutating func add(_ name: Range<Int>, _ value: Int, _ source: MessagePackSource) {
         all.append((name, value))
@@ -191,7 +191,7 @@ private struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
 private struct MessagePackElements: UnkeyedDecodingContainer {
     let decoder: MessagePackDecoder
     let count: Int?
-    /// Of the next element.
+    /// The offset of the next element.
     private var offset: Int
     private(set) var currentIndex = 0
     var codingPath: [any CodingKey] { decoder.codingPath }

@@ -4,8 +4,8 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// Encodes one value, and hands parts of it to encoders of their own. They write behind each other into one buffer, as each is complete before
-/// the next one begins; containers that a type opens beside others have buffers of their own until the value is complete.
+/// Encodes one value, using a child encoder for each nested value. Children share one buffer, because each finishes before the next starts.
+/// Explicitly nested containers can be open at the same time, so they use separate buffers that are spliced in at the end.
 final class MessagePackEncoder: Encoder {
     private enum Kind { case none, single, array, map }
 
@@ -18,7 +18,7 @@ final class MessagePackEncoder: Encoder {
     private(set) var count = 0
     private var isMixed = false
     private var hasTooDeep = false
-    /// Containers beside others, and where in the buffer they belong.
+    /// The explicitly nested containers, and the offsets at which they are spliced into the buffer.
     private var sides: [(offset: Int, encoder: MessagePackEncoder)] = []
 
     private init(_ buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?) {
@@ -52,19 +52,19 @@ final class MessagePackEncoder: Encoder {
         return MessagePackSingle(encoder: self)
     }
 
-    /// Types may ask for the same kind of container again: a subclass adds to its superclass's.
+    /// Records the kind of container. A type may request the same kind again, for example when a subclass adds to its superclass's keys.
     private func begin(_ kind: Kind) {
         if self.kind == kind { return }
         isMixed = isMixed || self.kind != .none
         self.kind = kind
     }
 
-    // MARK: Parts
+    // MARK: Nested values
 
     private static func write<Value: Encodable>(
         _ value: Value, to buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?
     ) throws {
-        // Those that would write a number for each byte, or a structure of their own.
+        // Special-case the types whose `Codable` conformance would write one number per byte or a nested structure.
         if Value.self == Data.self, let data = value as? Data { return buffer.write(binary: data) }
         if Value.self == [UInt8].self, let bytes = value as? [UInt8] { return buffer.write(binary: bytes) }
         if Value.self == URL.self, let url = value as? URL { return buffer.write(url.absoluteString) }
@@ -75,13 +75,13 @@ final class MessagePackEncoder: Encoder {
         try encoder.finish(value)
     }
 
-    /// They refer back to this encoder.
+    /// Releases the nested containers' encoders, which would otherwise form a reference cycle with this one.
     private func letSidesGo() {
         for side in sides { side.encoder.letSidesGo() }
         sides = []
     }
 
-    /// The next element, or a value behind its key.
+    /// Appends an array element, or a map entry with the given key.
     fileprivate func add(_ key: (any CodingKey)?, _ write: (MessagePackBuffer) -> Void) {
         begin(key)
         write(buffer)
@@ -94,7 +94,7 @@ final class MessagePackEncoder: Encoder {
 
     fileprivate func addSide(_ key: (any CodingKey)?) -> MessagePackEncoder {
         begin(key)
-        // `finish` refuses what is too deep. Until then it goes nowhere.
+        // This method cannot throw, so a container that is too deep is discarded here and `finish` reports the error.
         let isTooDeep = (try? nesting.check()) == nil
         let encoder = MessagePackEncoder(MessagePackBuffer(), parent: isTooDeep ? nil : self, key: key)
         if isTooDeep { hasTooDeep = true } else { sides.append((buffer.bytes.count, encoder)) }
@@ -180,7 +180,7 @@ private struct MessagePackSingle: SingleValueEncodingContainer {
     func encode(_ value: some Encodable) throws { try encoder.add(value, nil) }
 }
 
-/// A key of which only the text matters, or a place in an array.
+/// A coding key for a plain string or an array index.
 struct MessagePackKey: CodingKey {
     static let `super` = MessagePackKey(stringValue: "super")
 

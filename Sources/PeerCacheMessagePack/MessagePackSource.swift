@@ -1,35 +1,35 @@
 internal import PeerCacheCore
 
-/// Bytes that should be MessagePack: what stands where. Whatever they are, reading them takes time and memory in proportion to their length.
+/// Validates and indexes untrusted MessagePack input for the decoder. Time and memory are always linear in the input's length.
 final class MessagePackSource {
-    /// What begins at an offset.
+    /// A single MessagePack item. For an array or a map, this is only its header.
     enum Item {
         case null, bool(Bool), unsigned(UInt64), negative(Int64), float(Float), double(Double)
         case text(Range<Int>), binary(Range<Int>)
-        /// Elements, which follow.
+        /// An array, with the number of elements that follow.
         case array(Int)
-        /// Pairs of key and value, which follow.
+        /// A map, with the number of key-value pairs that follow.
         case map(Int)
-        /// Of a type that only other programs know.
+        /// An extension type, which this decoder does not interpret.
         case foreign
     }
 
     struct Malformed: Error { let offset: Int }
 
     private let bytes: [UInt8]
-    /// Where each array or map that has elements begins and ends, in order: what is skipped is not looked through again at every level.
+    /// The start and end offsets of all non-empty arrays and maps, in order, so that skipping one does not rescan it at every level.
     private var containers: [(start: Int, end: Int)] = []
     /// How deeply non-empty arrays and maps are nested.
     private(set) var depth = 0
 
-    /// Looks through all of it.
+    /// Scans and validates the whole input.
     init(_ bytes: [UInt8]) throws {
         self.bytes = bytes
         var offset = 0, open: [(container: Int, left: Int)] = []
         repeat {
             let (item, next) = try item(at: offset)
             let elements = item.elements
-            // Each has a byte at least.
+            // Every element takes at least one byte.
             guard elements <= bytes.count - next, open.count <= Nesting.containersMax else { throw Malformed(offset: offset) }
             if elements > 0 {
                 open.append((containers.count, elements))
@@ -47,7 +47,7 @@ final class MessagePackSource {
         guard offset == bytes.count else { throw Malformed(offset: offset) }
     }
 
-    /// What begins at an offset, and where the next thing begins: behind it, or the first element.
+    /// Returns the item at an offset and the offset of the next item, which for an array or a map is its first element.
     func item(at offset: Int) throws -> (item: Item, next: Int) {
         guard offset < bytes.count else { throw Malformed(offset: offset) }
         let tag = bytes[offset], next = offset + 1
@@ -82,7 +82,7 @@ final class MessagePackSource {
         }
     }
 
-    /// Where the thing that begins at an offset ends, with all that is in it.
+    /// Returns the end offset of the item at `offset`, including any nested elements.
     func end(of offset: Int) throws -> Int {
         let (item, next) = try item(at: offset)
         if item.elements == 0 { return next }
@@ -112,7 +112,7 @@ final class MessagePackSource {
 }
 
 extension MessagePackSource.Item {
-    /// Things that follow and are part of it.
+    /// The number of items that this item directly contains.
     fileprivate var elements: Int {
         switch self {
         case .array(let count): count

@@ -4,11 +4,11 @@ internal import FoundationEssentials
 internal import Foundation
 #endif
 
-/// How deep in a value an encoder is. Decoders read 511 arrays and maps within each other, so that nobody's bytes exhaust a thread's stack. Encoders
-/// refuse what could not be read again, before they exhaust it themselves.
+/// Tracks an encoder's nesting depth. Decoders accept at most 511 nested arrays and maps, so that no input can overflow the stack. Encoders
+/// reject values that could not be decoded again, before overflowing the stack themselves.
 package struct Nesting {
     package static let containersMax = 511
-    /// Types that only wrap another value open no array or map, and take their place on the stack.
+    /// The encoding levels allowed per container. Wrapper types open no array or map, but still use stack space.
     private static let levelsPerContainer = 4
 
     private let limit: Int
@@ -16,7 +16,7 @@ package struct Nesting {
 
     init(containersMax: Int = Self.containersMax) { limit = containersMax }
 
-    /// - Parameter isContainer: whether the next part is in an array or a map.
+    /// Returns the depth one level further down. `isContainer` says whether the nested value is inside an array or a map.
     func inside(isContainer: Bool) -> Nesting {
         var inside = self
         inside.levels += 1
@@ -24,20 +24,21 @@ package struct Nesting {
         return inside
     }
 
-    /// To be called before a value is encoded that may have others in it.
+    /// Throws if the depth limit has been reached. Call this before encoding a value that may contain other values.
     func check() throws { if containers >= limit || levels >= Self.levelsPerContainer * limit { throw NestedTooDeep() } }
 
-    /// For encoders that do not count: runs the value's `encode(to:)` once more, and writes nothing.
+    /// Checks a value's depth by running its `encode(to:)` without output. Use this with encoders that do not limit the depth themselves.
     package static func check(_ value: some Encodable, containersMax: Int = Self.containersMax) throws {
         try NestingEncoder(nesting: Nesting(containersMax: containersMax)).visit(value)
     }
 }
 
-/// Without the value: its description may need more of the stack than encoding it.
+/// The error for a value that is nested too deeply. It omits the value, because describing it could need more stack than encoding it.
 struct NestedTooDeep: Error, CustomStringConvertible {
     var description: String { "the value has more than \(Nesting.containersMax) arrays and objects within each other" }
 }
 
+/// An encoder that only checks the nesting depth and produces no output.
 private struct NestingEncoder: Encoder {
     let nesting: Nesting
     var codingPath: [any CodingKey] { [] }
@@ -55,7 +56,7 @@ private struct NestingEncoder: Encoder {
         try value.encode(to: self)
     }
 
-    /// Nothing is in it, or nothing that needs a look. The frequent ones first.
+    /// Whether a type is a leaf that needs no depth check. The most common types are tested first.
     private static func isPlain(_ type: Any.Type) -> Bool {
         type == String.self || type == Int.self || type == Double.self || type == Bool.self || type == Date.self || type == UInt8.self
             || type == Data.self || type == URL.self || type == Decimal.self || type == Int64.self || type == Int32.self
@@ -64,7 +65,7 @@ private struct NestingEncoder: Encoder {
             || type == Int8.self
     }
 
-    // Integers of 128 bits have methods of their own: by default a container refuses them.
+    // The containers implement the 128-bit integer methods explicitly, because the default implementations throw.
 
     private struct Keys<Key: CodingKey>: KeyedEncodingContainerProtocol {
         let inside: NestingEncoder

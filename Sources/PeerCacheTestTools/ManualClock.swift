@@ -1,7 +1,11 @@
+// Deterministic time and randomness for tests. `ManualClock` advances only on request, and `SeededRandom` produces the same numbers for the
+// same seed. The module does not depend on the cache itself, so the tests of lower-level modules can use it. `PeerCacheTesting` re-exports
+// it for applications.
+
 internal import PeerCacheCore
 
-/// A clock that moves only when a test says so: monotonic nanoseconds and wall milliseconds, which can be set apart to play a stepped or
-/// skewed wall clock.
+/// A clock that advances only when a test tells it to. It has a monotonic time and a wall-clock time, and the wall clock can be set
+/// separately to simulate clock steps or skew.
 public final class ManualClock: Sendable {
     private struct Watcher {
         let number: Int
@@ -15,27 +19,26 @@ public final class ManualClock: Sendable {
     }
     private let state: Lock<State>
 
-    /// - Parameter wallMilliseconds: milliseconds since 1970 at the start.
+    /// Creates a clock whose wall-clock time starts at `wallMilliseconds`, in milliseconds since 1970.
     public init(wallMilliseconds: UInt64 = 1_700_000_000_000) { state = Lock(State(wallMilliseconds: wallMilliseconds)) }
 
-    /// Monotonic nanoseconds since the clock was made.
+    /// The monotonic time, in nanoseconds since the clock was created.
     public var nanoseconds: Int64 { state.withLock { $0.nanoseconds } }
 
-    /// Milliseconds since 1970.
+    /// The wall-clock time, in milliseconds since 1970.
     public var wallMilliseconds: UInt64 { state.withLock { $0.wallMilliseconds } }
 
-    /// Moves both clocks forward, to a hundred years after the start at most. A negative duration moves nothing.
-    ///
-    /// When it returns, the peers that live by this clock have dropped what is over.
+    /// Advances both times, up to a hundred years after the start. A negative duration has no effect. When this returns, the peers that use
+    /// this clock have dropped their expired entries.
     public func advance(by duration: Duration) {
         var left = duration.nanosecondsSaturating
         while left > 0, move(by: min(left, Self.stepMax)) { left -= Self.stepMax }
     }
 
-    /// A year: stores take times that are more than four years apart for others.
+    /// The largest single step, which is one year, because a store's timestamps become ambiguous if they are more than four years apart.
     private static let stepMax: Int64 = 365 * 86_400 * 1_000_000_000
 
-    /// False: it is as late as it can be.
+    /// Advances the clock and notifies the watchers. Returns false if the clock has reached its limit.
     private func move(by step: Int64) -> Bool {
         let watchers: [Watcher]? = state.withLock { state in
             guard state.nanoseconds <= 99 * Self.stepMax else { return nil }
@@ -45,16 +48,16 @@ public final class ManualClock: Sendable {
             return state.watchers
         }
         guard let watchers else { return false }
-        // Without the lock: they read the clock.
+        // Call the watchers outside the lock, because they read the clock.
         let gone = watchers.filter { !$0.call() }.map(\.number)
         if !gone.isEmpty { state.withLock { $0.watchers.removeAll { gone.contains($0.number) } } }
         return true
     }
 
-    /// Sets the wall clock alone, forwards or back.
+    /// Moves only the wall clock, either forwards or backwards.
     public func setWallClock(milliseconds: UInt64) { state.withLock { $0.wallMilliseconds = milliseconds } }
 
-    /// Calls somebody each time the clock was moved, until they return false.
+    /// Calls `watcher` after every advance of the clock, until it returns false.
     package func watch(_ watcher: @escaping @Sendable () -> Bool) {
         state.withLock { state in
             state.watchersEver += 1

@@ -1,11 +1,11 @@
-/// SplitMix64 (Steele et al., "Fast Splittable Pseudorandom Number Generators", 2014): the whole state is the seed, so a run repeats from it.
+/// A generator for reproducible tests. It uses SplitMix64 (Steele et al., "Fast Splittable Pseudorandom Number Generators", 2014).
 public struct SeededRandom: RandomNumberGenerator, Sendable {
     private var state: UInt64
 
-    /// The same seed gives the same numbers on every machine.
+    /// Creates a generator. The same seed produces the same numbers on every machine.
     public init(seed: UInt64) { state = seed }
 
-    /// The next 64 bits. O(1).
+    /// Returns the next 64 random bits in O(1) time.
     public mutating func next() -> UInt64 {
         state &+= 0x9E37_79B9_7F4A_7C15
         var mixed = state

@@ -3,7 +3,7 @@ public import PeerCacheTestTools
 internal import PeerCacheTransport
 
 extension CachePeer {
-    /// A peer for unit tests: it has no port and no connections, takes some milliseconds to make, and can be used at once.
+    /// Creates a peer for unit tests. It opens no ports or connections, takes a few milliseconds to create, and is usable immediately.
     ///
     /// ```swift
     /// let clock = ManualClock()
@@ -13,14 +13,14 @@ extension CachePeer {
     /// #expect(try await users.get(1) == nil)
     /// ```
     ///
-    /// It need not be run. If the code under test calls `run()`, that call lasts until its task is cancelled or shut down; then the peer
-    /// has stopped. Strict caches need no `minimumPeers` here.
+    /// You do not need to run this peer. If the code under test calls `run()`, that call waits for cancellation or shutdown, and then stops
+    /// the peer. Strict caches do not need `minimumPeers` here.
     ///
     /// - Parameters:
-    ///   - clock: the clock that times to live, `staleFor`, `absentFor` and `refreshAt` follow. If you move it past `loadTimeout`, running
-    ///     loads time out. Nil: the system's.
-    ///   - configure: changes the configuration; its addresses, discovery and admin page are ignored.
-    /// - Throws: `.invalidConfiguration`.
+    ///   - clock: The clock for times to live, `staleFor`, `absentFor` and `refreshAt`, or nil to use the system clock. Advancing it past
+    ///     `loadTimeout` makes running loads time out.
+    ///   - configure: Modifies the configuration. Its addresses, discovery and admin settings are ignored.
+    /// - Throws: `.invalidConfiguration` if a setting is invalid.
     public static func alone(
         clock: ManualClock? = nil, configure: (inout CachePeerConfiguration) -> Void = { _ in }
     ) throws -> CachePeer {

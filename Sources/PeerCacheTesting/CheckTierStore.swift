@@ -2,20 +2,20 @@ public import PeerCache
 internal import PeerCacheCore
 internal import PeerCacheTier
 
-/// What is wrong with a ``TierStore``.
+/// The error that reports a violation of the ``TierStore`` contract.
 public struct TierStoreProblem: Error, Sendable, CustomStringConvertible {
-    /// Which rule it breaks, and what it answered.
+    /// The rule that the store violated, and its actual result.
     public let description: String
 }
 
-/// Tries out whether a store of your own does what peers need of it. Takes some seconds at most with a store that answers within milliseconds.
+/// Checks that a custom tier store meets the peers' requirements. This takes at most a few seconds if the store responds in milliseconds.
 ///
 /// ```swift
 /// @Test func ourStoreIsATier() async throws { try await checkTierStore(OurStore(testDatabase)) }
 /// ```
 ///
-/// It writes some hundred entries, the longest of 1 MB, under random keys that begin with `peercache:1:check`, with a lifetime of a minute.
-/// - Throws: ``TierStoreProblem`` for the first rule that is broken; what the store throws.
+/// The check writes a few hundred entries of up to 1 MB, with a one-minute lifetime and random keys that start with `peercache:1:check`.
+/// - Throws: ``TierStoreProblem`` for the first violated rule, or any error that the store throws.
 public func checkTierStore(_ store: some TierStore) async throws {
     let check = TierStoreCheck(store: store)
     try await check.connecting()
@@ -26,6 +26,7 @@ public func checkTierStore(_ store: some TierStore) async throws {
     try await check.races()
 }
 
+/// The individual checks that `checkTierStore` runs.
 private struct TierStoreCheck<Store: TierStore>: Sendable {
     let store: Store
     private let names = TierNames(cluster: "check", cache: "\(UInt64.random(in: .min ... .max))")
@@ -62,7 +63,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         try expect(values.isEmpty && answers.isEmpty, "without keys or entries the answer must be empty")
     }
 
-    /// Keys and values are no text.
+    /// Checks that keys and values can contain arbitrary bytes.
     func bytes() async throws {
         let all = (0...255).map { UInt8($0) }
         let longest = [UInt8](repeating: UInt8(ascii: ":"), count: 1024)
@@ -77,7 +78,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         try await expect(long, at: [2], "for a value of 1 MB")
     }
 
-    /// Each pair differs in one place of the version, the first ones in the highest bit of a byte.
+    /// Checks version order with pairs that differ in different parts of the version, including the high bit of a byte.
     func order() async throws {
         let versions: [(UInt64, UInt32)] = [
             (1, 1), (1, 0x7F), (1, 0x80), (1, .max), (2, 0), (0x7F00, 0), (0x8000, 0), (1 << 62, 5), (1 << 63, 0),
@@ -110,7 +111,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         try expect(mixed == [false, true, false], "write(_:) must decide for each entry by itself; it gave \(mixed)")
     }
 
-    /// Many writers of one key: the highest version stays, whatever comes last.
+    /// Checks that the highest version wins among concurrent writes to one key, regardless of their order.
     func races() async throws {
         for round in 0..<8 {
             let key = [7, UInt8(round)]

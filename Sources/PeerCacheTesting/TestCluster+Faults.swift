@@ -1,9 +1,9 @@
 public import PeerCache
 internal import PeerCacheCore
 
-/// What can happen to the peers.
+/// Membership changes and fault injection.
 extension TestCluster {
-    /// Starts one more peer.
+    /// Starts another peer and waits until it has joined.
     @discardableResult
     public func join() async throws -> CachePeer {
         let added = try await add(1)
@@ -11,10 +11,10 @@ extension TestCluster {
         return added[0].peer
     }
 
-    /// Ends a peer as a deploy does: it hands its keys over first.
+    /// Stops a peer gracefully, as a deploy does, so that it hands off its keys first.
     public func stop(_ peer: CachePeer) async throws { try await end(peer) { await $0.stop() } }
 
-    /// Ends a peer as `kill -9` does: connections break, and what only it had is lost.
+    /// Kills a peer as `kill -9` does. Its connections break, and values that only it stored are lost.
     public func kill(_ peer: CachePeer) async throws { try await end(peer) { await $0.kill() } }
 
     private func end(_ peer: CachePeer, _ end: (TestMember) async -> Void) async throws {
@@ -27,8 +27,8 @@ extension TestCluster {
         try await settle()
     }
 
-    /// Makes a peer stand still, as a stopped process or a long pause of its machine does: it answers nobody, and its connections stay open. After some
-    /// seconds the others declare it dead. Calls through its own caches wait, too.
+    /// Pauses a peer, to simulate a stopped process or a suspended machine. Its connections stay open but it stops responding, so the other
+    /// peers declare it dead after a few seconds. Calls through its own caches also wait.
     public func pause(_ peer: CachePeer) async throws { try await member(peer).pause() }
 
     /// Resumes a paused peer.
@@ -37,7 +37,7 @@ extension TestCluster {
         try await settle()
     }
 
-    /// Cuts these peers off from all others, and not from each other. Each call makes one more part of the network.
+    /// Partitions the given peers from all others, while they can still reach each other. Each call creates another partition.
     public func divide(_ peers: [CachePeer]) async throws {
         let parted = try peers.map(member)
         state.withLock { state in
@@ -48,14 +48,14 @@ extension TestCluster {
         try await settle()
     }
 
-    /// Joins all parts of a divided network.
+    /// Heals all network partitions.
     public func heal() async throws {
         state.withLock { $0.sides = [:] }
         cutLinks()
         try await settle()
     }
 
-    /// Tells each peer whom it does not reach.
+    /// Applies the current partitions by giving each peer the addresses that it cannot reach.
     func cutLinks() {
         let state = state.withLock(\.self)
         for member in state.members {

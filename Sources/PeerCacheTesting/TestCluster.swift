@@ -1,3 +1,7 @@
+// Test support for applications that use PeerCache. `CachePeer.alone` creates a peer without a network for unit tests. `withTestCluster`
+// runs several real peers in one process, and can stop, kill, pause and partition them. `checkTierStore` verifies that a custom `TierStore`
+// meets the peers' requirements.
+
 internal import Logging
 internal import NIOCore
 internal import NIOPosix
@@ -6,13 +10,13 @@ internal import PeerCacheCore
 @_exported public import PeerCacheTestTools
 internal import PeerCacheTransport
 
-/// A call to a ``TestCluster`` was invalid, or did not finish in time.
+/// The error for an invalid call to a ``TestCluster``, or for a call that timed out.
 public struct TestClusterError: Error, Sendable, CustomStringConvertible {
-    /// What to change, or what each peer says.
+    /// A description of the invalid call, or of each peer's state after a timeout.
     public let description: String
 }
 
-/// Runs `body` with a cluster of real peers within this process, and ends them all.
+/// Runs `body` with a cluster of real peers in this process, and stops them all afterwards.
 ///
 /// ```swift
 /// try await withTestCluster(3) { cluster in
@@ -22,15 +26,15 @@ public struct TestClusterError: Error, Sendable, CustomStringConvertible {
 /// }
 /// ```
 ///
-/// They listen at 127.0.0.1, on ports that the kernel chose, and know each other when `body` begins.
+/// The peers listen on ephemeral ports of 127.0.0.1, and have all joined before `body` starts.
 /// - Parameters:
-///   - count: peers at the start, 1...50.
-///   - configure: changes the configuration of each peer, also of those that join later. The cluster itself sets each peer's address,
+///   - count: The initial number of peers, 1...50.
+///   - configure: Modifies the configuration of each peer, including peers that join later. The cluster overrides each peer's address,
 ///     discovery and event loops.
-///   - prepare: called with each peer before it runs, to register caches as a program does. If a cache is registered later, the peers first
-///     fetch its values from each other: see ``TestCluster/settle()``.
-///   - body: uses the peers. They end with it.
-/// - Throws: what `body` throws; ``TestClusterError``; `PeerCacheError` of a configuration that is impossible.
+///   - prepare: Called with each peer before it runs, to register caches as an application would. If a cache is registered later, the peers
+///     first fetch its values from each other (see ``TestCluster/settle()``).
+///   - body: The test code. The peers stop when it returns.
+/// - Throws: Any error from `body`, ``TestClusterError``, or `PeerCacheError` for an invalid configuration.
 public func withTestCluster<Result: Sendable>(
     _ count: Int = 3, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
     prepare: @escaping @Sendable (CachePeer) -> Void = { _ in },
@@ -41,7 +45,7 @@ public func withTestCluster<Result: Sendable>(
     return try await withThrowingTaskGroup(of: Void.self) { group in
         defer { cluster.end() }
         group.addTask { await cluster.run() }
-        // The first one must listen before others can look for it.
+        // The first peer must be listening before the others can discover it.
         _ = try await cluster.add(1)
         if count > 1 { _ = try await cluster.add(count - 1) }
         try await cluster.settle()
@@ -49,23 +53,23 @@ public func withTestCluster<Result: Sendable>(
     }
 }
 
-/// Peers of one cluster within the test's process. Made by ``withTestCluster(_:configure:prepare:_:)``.
+/// A cluster of peers in the test's process. Create one with ``withTestCluster(_:configure:prepare:_:)``.
 ///
-/// A call that changes the members returns when all peers that reach each other agree on the change and are ready. That takes less than a
-/// second, or some seconds if the peers must notice that a member has fallen silent.
+/// A call that changes the membership returns once all peers that can reach each other agree on the change and are ready. That takes less
+/// than a second, or a few seconds if the peers have to detect an unresponsive member.
 public final class TestCluster: Sendable {
     struct State {
         var members: [TestMember] = []
-        /// Ids of those that were stopped or killed.
+        /// The IDs of the peers that were stopped or killed.
         var gone: Set<String> = []
-        /// Of a divided network, the part that a member is in; without one: 0.
-        var sides: [ObjectIdentifier: Int] = [:]  // looked up, never iterated
+        /// The partition that each member is in. A member without an entry is in partition 0.
+        var sides: [ObjectIdentifier: Int] = [:]  // Never iterated, so its order does not matter.
         var sidesEver = 0
         var startedEver = 0
     }
 
-    /// Moves the time of all peers: values with a `ttl` expire without a wait. Time also goes on by itself. Moving the clock does not
-    /// affect the timeouts between peers.
+    /// A clock that advances the time of all peers, so that tests can expire values without waiting. Time also passes normally. Advancing
+    /// the clock does not affect the timeouts between peers.
     public let clock = ManualClock()
 
     let state = Lock(State())
@@ -80,14 +84,14 @@ public final class TestCluster: Sendable {
         (starts, starter) = AsyncStream.makeStream()
     }
 
-    /// Those that were neither stopped nor killed, in the order in which they came.
+    /// The peers that have not been stopped or killed, in the order in which they were added.
     public var peers: [CachePeer] { members.map(\.peer) }
 
     var members: [TestMember] { state.withLock { $0.members } }
 
     // MARK: Lifetime
 
-    /// Owns the peers' tasks.
+    /// Runs each peer in a child task until the cluster ends.
     fileprivate func run() async {
         await withDiscardingTaskGroup { group in
             for await member in starts { group.addTask { await member.run() } }
@@ -99,11 +103,11 @@ public final class TestCluster: Sendable {
         for member in members { member.end() }
     }
 
-    /// Returns when the new peers listen.
+    /// Starts `count` new peers and waits until they are listening.
     func add(_ count: Int) async throws -> [TestMember] {
         let added = try (0..<count).map { _ in try makeMember() }
         state.withLock { $0.members += added }
-        // Before they look for others, and once more when these can find them.
+        // Apply the partitions before the new peers start discovery, and again once their addresses are known.
         cutLinks()
         for member in added { starter.yield(member) }
         try await wait(for: "the new peers listen") { added.allSatisfy(\.peer.hasStarted) }
@@ -153,14 +157,14 @@ public final class TestCluster: Sendable {
 
     // MARK: Waiting
 
-    /// Waits until all peers that reach each other have the same member list, and are ready. Peers that stand still do not count.
+    /// Waits until all peers that can reach each other have the same member list and are ready. Paused peers are ignored.
     ///
-    /// If a cache is registered while the peers run, they fetch its values from each other. Until they are done, reads may take some tens
-    /// of milliseconds longer; if that matters, call this first.
-    /// - Throws: ``TestClusterError`` after 60 s, with what the peers say.
+    /// If a cache is registered while the peers are running, they fetch its values from each other. Until they finish, reads can take tens
+    /// of milliseconds longer. Call this method first if that matters.
+    /// - Throws: ``TestClusterError`` after 60 s, with the reasons why each peer is not ready.
     public func settle() async throws { try await wait(for: "the peers agree") { state.withLock(\.self).isSettled } }
 
-    /// Polls on real sockets, because there is no single signal for the state of several peers.
+    /// Waits for a condition. With real sockets it polls, because there is no single signal for the state of several peers.
     func wait(for what: String, _ condition: () -> Bool) async throws {
         let deadline = ClusterClock.monotonicNanoseconds &+ 60_000_000_000
         while !condition() {

@@ -6,10 +6,10 @@ internal import PeerCacheCore
 internal import PeerCacheTransport
 internal import ServiceLifecycle
 
-/// A peer of a ``TestCluster``, with an event loop of its own so that it can stand still alone.
+/// Runs one peer of a ``TestCluster``. Each peer has its own event loop, so that it can be paused independently.
 final class TestMember: Sendable {
     private struct State {
-        /// Holds the event loop up.
+        /// The semaphore that blocks the event loop while the peer is paused.
         var gate: DispatchSemaphore?
         var hasEnded = false
         var failure: (any Error)?
@@ -22,7 +22,7 @@ final class TestMember: Sendable {
     private let changes = ChangeSignal()
     private let state = Lock(State())
 
-    /// - Parameter eventLoops: of this peer alone; they end with it.
+    /// Creates a member that takes ownership of `eventLoops` and shuts them down when the peer stops.
     init(_ peer: CachePeer, _ eventLoops: any EventLoopGroup) {
         self.peer = peer
         self.eventLoops = eventLoops
@@ -30,7 +30,7 @@ final class TestMember: Sendable {
         (kills, killer) = AsyncStream.makeStream()
     }
 
-    /// Until the peer has stopped or is killed.
+    /// Runs the peer until it stops or is killed.
     func run() async {
         let failure = await withTaskGroup(of: (any Error)?.self) { group in
             group.addTask {
@@ -53,38 +53,38 @@ final class TestMember: Sendable {
         changes.notify()
     }
 
-    /// Why the peer has ended by itself.
+    /// The error with which the peer ended, or nil if it is still running.
     var failure: (any Error)? { state.withLock { $0.hasEnded ? $0.failure ?? CancellationError() : nil } }
 
     private func waitForEnd() async { await changes.wait { state.withLock { $0.hasEnded } } }
 
-    // MARK: Ends
+    // MARK: Stopping
 
-    /// As SIGTERM does. Returns when the peer has handed its keys over and has stopped.
+    /// Simulates SIGTERM, and returns once the peer has handed off its keys and stopped.
     func stop() async {
         goOn()
         await services.triggerGracefulShutdown()
         await waitForEnd()
     }
 
-    /// As SIGKILL does. Returns when its port refuses.
+    /// Simulates SIGKILL, and returns once the peer's port refuses connections.
     func kill() async {
         end()
         await waitForEnd()
     }
 
-    /// As ``kill()``, without waiting.
+    /// Kills the peer like ``kill()``, but does not wait.
     func end() {
         peer.kill()
         goOn()
         killer.finish()
     }
 
-    // MARK: Standing still
+    // MARK: Pausing
 
     var isPaused: Bool { state.withLock { $0.gate != nil } }
 
-    /// Returns when the event loop stands still.
+    /// Blocks the peer's event loop, and returns once it is blocked.
     func pause() async {
         let gate = DispatchSemaphore(value: 0)
         let isNew = state.withLock { state in

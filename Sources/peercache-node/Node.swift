@@ -1,3 +1,7 @@
+// The `peercache-node` executable, which runs a peer with a Redis port so that programs in any language can use a cluster. `NodeCommand`
+// parses the command line and the environment, `Node` runs the services, and `OptionNames` rewrites the library's messages in terms of
+// command-line options. It requires the `Node` package trait.
+
 #if Node
 import Logging
 import PeerCache
@@ -5,14 +9,14 @@ import PeerCacheRedis
 import ServiceLifecycle
 import UnixSignals
 
-/// A cache peer that runs by itself: it keeps what clients of Redis write.
+/// A standalone cache peer that stores the data of Redis clients.
 struct Node: Sendable {
     let peer: CachePeer
     let redis: RedisPort
     let isProxy: Bool
     let logger: Logger
 
-    /// - Throws: `PeerCacheError` for what is impossible; nothing has been opened then.
+    /// Creates the peer and its Redis port without opening any sockets. Throws `PeerCacheError` if a setting is invalid.
     init(_ settings: Settings) throws {
         var logger = settings.logger
         logger.logLevel = try settings.logLevel
@@ -24,7 +28,7 @@ struct Node: Sendable {
         redis = try settings.redisPort(peer)
     }
 
-    /// Until SIGTERM or SIGINT, after which the other peers take over what only this one holds.
+    /// Runs the node until SIGTERM or SIGINT, and then hands off its data to the other peers.
     func run() async throws {
         // The peer comes first, so that it stops last.
         let services = ([peer, redis, Greeting(node: self)] as [any Service]).map {
@@ -37,14 +41,14 @@ struct Node: Sendable {
     }
 }
 
-/// Says where the node listens, whom it has found, and, when that takes long, what it waits for.
+/// Logs the node's addresses and the peers that it has found. If startup is slow, it also logs why the node is not ready.
 private struct Greeting: Service {
     let node: Node
     private static let patience = Duration.seconds(10)
 
     func run() async throws {
         let peer = node.peer
-        // Ends with the node.
+        // Stop waiting if the node shuts down.
         try? await cancelWhenGracefulShutdown {
             while !isOpen { try await Task.sleep(for: .milliseconds(20)) }
             node.logger.info(

@@ -130,7 +130,7 @@ struct NodeCommand: AsyncParsableCommand {
     /// Options whose repetitions add up to one list.
     private static let cumulativeOptions = ["peers", "otherRegion"]
 
-    /// The values of each option, by the name of its property, which is also the name of its setting.
+    /// The values of each option, listed by property name, which is also the name of the setting.
     var optionValues: [(name: String, values: [String])] {
         Mirror(reflecting: self).children.compactMap { label, property in
             // The label begins with the underscore of the property wrapper.
@@ -176,7 +176,7 @@ struct NodeCommand: AsyncParsableCommand {
 #else
 import Foundation
 
-/// Without the trait its dependencies are not there.
+/// A stub that prints build instructions, because the node's dependencies are only available with the `Node` trait.
 @main enum NodeCommand {
     static func main() {
         let advice = "peercache-node was built without the package's trait Node: swift run -c release --traits Node peercache-node\n"

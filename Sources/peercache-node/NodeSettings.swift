@@ -3,9 +3,9 @@ import Logging
 import PeerCache
 import PeerCacheRedis
 
-/// What only a node is told, and what it must not leave out, as nobody can add it in code.
+/// The settings that only a node has, and checks for the settings that it requires because they cannot be supplied in code.
 extension Settings {
-    /// For the library; nothing has been opened.
+    /// The validated configuration of the node's peer. Reading it opens no sockets.
     var node: CachePeerConfiguration {
         get throws(PeerCacheError) {
             let configuration = try CachePeerConfiguration(self)
@@ -27,7 +27,7 @@ extension Settings {
         }
     }
 
-    /// The port for clients of Redis.
+    /// Creates the port that Redis clients connect to.
     func redisPort(_ peer: CachePeer) throws -> RedisPort {
         guard let address = try endpoint("redis") else {
             throw Self.problem("\(spelled("redis")) is missing, and a node keeps what its clients write there: 127.0.0.1:6379, for example")
@@ -67,7 +67,7 @@ extension Settings {
         }
     }
 
-    /// `90s`, `10m`, `1h30m`, `7d`.
+    /// Parses a duration such as `90s`, `10m`, `1h30m` or `7d`.
     private func duration(_ name: String) throws(PeerCacheError) -> Duration? {
         guard let text = text(name) else { return nil }
         let units: [Character: Int] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]

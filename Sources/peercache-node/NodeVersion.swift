@@ -1,5 +1,5 @@
 #if Node
-/// What `peercache-node --version` prints.
+/// The version information that `peercache-node --version` prints.
 enum NodeVersion {
     /// Set this to the tag when making a release, and to the next version with the suffix `-dev` afterwards.
     static let number = "0.1.0-dev"
