@@ -4,7 +4,7 @@ import PeerCache
 import PeerCacheHummingbird
 import Testing
 
-/// What Hummingbird's own tests expect of its drivers, and that all instances share the values.
+/// Checks that the driver behaves as Hummingbird's own driver tests expect, and that all instances share its values.
 @Suite(.timeLimit(.minutes(2))) struct PersistDriverTests {
     private struct User: Codable, Equatable { var name: String }
 
@@ -12,7 +12,7 @@ import Testing
         try await withPeers(2) { peers in try await body(PeerCachePersistDriver(peers[0]), PeerCachePersistDriver(peers[1])) }
     }
 
-    @Test func whatOneInstanceWritesAnotherReadsAtOnce() async throws {
+    @Test func writesAreImmediatelyVisibleOnOtherInstances() async throws {
         try await withDrivers { first, second in
             for key in (0..<20).map({ "key \($0)" }) {
                 #expect(try await second.get(key: key, as: String.self) == nil)
@@ -29,7 +29,7 @@ import Testing
         }
     }
 
-    @Test func ofManyThatCreateAKeyOneSucceeds() async throws {
+    @Test func onlyOneConcurrentCreateSucceeds() async throws {
         try await withDrivers { first, second in
             for key in (0..<10).map({ "key \($0)" }) {
                 let winners = try await withThrowingTaskGroup(of: Int?.self) { group in
@@ -61,7 +61,7 @@ import Testing
 
             func life(_ key: String) async throws -> Duration? { try await second.getWithTTL(key: key, as: String.self)?.ttl }
             #expect(try #require(try await life("over")) <= .seconds(10))
-            // A new value without an expiry keeps the old one's.
+            // A value written without an expiry keeps the old value's expiry.
             try await first.set(key: "over", value: "z")
             #expect(try #require(try await life("over")) <= .seconds(10))
             #expect(try await second.get(key: "over", as: String.self) == "z")
@@ -73,8 +73,8 @@ import Testing
         }
     }
 
-    /// A request that began before the logout writes its session when it ends, without an expiry, as `SessionMiddleware` does.
-    @Test func whoLoggedOutStaysSo() async throws {
+    /// With `SessionMiddleware`, a request that began before the logout writes its session back afterwards, without an expiry.
+    @Test func setWithoutExpiryDoesNotRestoreRemovedSession() async throws {
         try await withDrivers { first, second in
             for key in (0..<10).map({ "session \($0)" }) {
                 try await first.set(key: key, value: 1, expires: .seconds(3_600))
@@ -83,7 +83,7 @@ import Testing
                     try await driver.set(key: key, value: 2)
                     #expect(try await second.get(key: key, as: Int.self) == nil)
                 }
-                // A login says how long the session lives.
+                // A new login specifies an expiry, so it is stored.
                 try await first.set(key: key, value: 3, expires: .seconds(3_600))
                 try await first.set(key: key, value: 4)
                 #expect(try await second.get(key: key, as: Int.self) == 4)
@@ -91,7 +91,7 @@ import Testing
         }
     }
 
-    @Test func aCookieThatIsTooLongIsNoSession() async throws {
+    @Test func oversizedKeyIsTreatedAsMissing() async throws {
         try await withDrivers { first, _ in
             for count in [1_024, 1_025, 20_000] {
                 let long = String(repeating: "x", count: count)
@@ -101,7 +101,7 @@ import Testing
         }
     }
 
-    @Test func anotherTypeIsAnError() async throws {
+    @Test func wrongTypeAndInvalidWritesThrow() async throws {
         try await withDrivers { first, second in
             try await first.set(key: "user", value: User(name: "Ada"))
             await #expect(throws: PersistError.invalidConversion) { try await second.get(key: "user", as: String.self) }
@@ -111,8 +111,8 @@ import Testing
         }
     }
 
-    /// As Hummingbird tests its own: behind a router.
-    @Test func aRouterUsesIt() async throws {
+    /// Uses the driver from route handlers, as Hummingbird's own tests do.
+    @Test func driverWorksInRouteHandlers() async throws {
         try await withDrivers { first, second in
             func site(_ driver: any PersistDriver) -> Site {
                 let router = Router()

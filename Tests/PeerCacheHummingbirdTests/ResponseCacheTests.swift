@@ -10,11 +10,11 @@ import Testing
 
 @testable import PeerCacheHummingbird
 
-/// Pages that instances share: each is a router with the middleware, over a peer of its own.
+/// Tests the shared response cache. Each simulated instance is a router with the middleware and its own peer.
 @Suite(.timeLimit(.minutes(2))) struct ResponseCacheTests {
     private typealias Handler = @Sendable (Request, BasicRequestContext) async throws -> Response
 
-    /// A site whose instances answer all paths by one handler.
+    /// Runs `body` with `count` instances that serve all paths with the same handler.
     private func withSites(
         _ count: Int = 1, bodyBytesMax: Int = 1 << 20, _ options: CacheOptions = .init(), _ handler: @escaping Handler,
         _ body: ([Site], [ResponseCache]) async throws -> Void
@@ -38,8 +38,8 @@ import Testing
         return Response(status: .ok, headers: headers, body: .init(byteBuffer: ByteBuffer(string: text)))
     }
 
-    /// RFC 9211.
-    @Test func answersSayWhetherTheyWereKept() async throws {
+    /// The header is defined in RFC 9211.
+    @Test func cacheStatusHeaderReportsHitsAndMisses() async throws {
         let status = HTTPField.Name("Cache-Status")!
         try await withSites { request, _ in
             request.uri.path == "/own" ? Self.response("own", "private") : Self.response("a", "max-age=60", [status: "Inner; hit"])
@@ -113,7 +113,7 @@ import Testing
 
     private static let date = "Sun, 01 Nov 2026 00:00:00 GMT"
 
-    @Test func aPageIsMadeOnceForAllInstances() async throws {
+    @Test func pageIsGeneratedOnceForAllInstances() async throws {
         let gate = Gate()
         try await withSites(2) { request, _ in
             Self.response("\(request.uri.path) \(try await gate.pass())")
@@ -129,7 +129,7 @@ import Testing
                 #expect(answer.status == .ok && answer.body == "/a 1" && answer.headers[.age] != nil)
                 #expect(answer.headers[.contentLength] == "4" && answer.headers[.cacheControl] == "max-age=60")
             }
-            // Other addresses, hosts and methods are others.
+            // Requests with a different URL, host or method do not get the cached page.
             #expect(try await sites[0].ask("/b").body == "/b 2")
             #expect(try await sites[1].ask("/a?x").body == "/a 3")
             #expect(try await sites[0].ask("/a", host: "other").body == "/a 4")
@@ -140,17 +140,17 @@ import Testing
         }
     }
 
-    @Test func twoAddressesHaveTwoPages() async throws {
+    @Test func distinctURLsNeverShareAPage() async throws {
         let gate = Gate()
         try await withSites { request, _ in
             Self.response(
                 "\(request.head.authority ?? "") \(request.head.path ?? "") \(try await gate.pass())", "max-age=60", [.vary: "Accept"])
         } _: { sites, caches in
-            // Whatever a client says of the host.
+            // Keys must not collide, whatever host the client sends.
             for (host, path) in [("shop/products", "/1"), ("shop", "/products/1"), ("", "/shop/products/1")] {
                 for _ in 0..<2 { #expect(try await sites[0].ask(path, host: host).body.hasPrefix("\(host) \(path) ")) }
             }
-            // Peers of the first version join host and path.
+            // Peers of the first release concatenate the host and the path without a separator.
             let terms = Terms(audience: .everyone, freshMilliseconds: 60_000, staleMilliseconds: 0, errorMilliseconds: 0)
             let old = Page(status: .ok, fields: [:], body: ByteBuffer(string: "old"), terms: terms, made: caches[0].now, scheme: nil)
             try await caches[0].pages.set("shop/a/b", .page(old))
@@ -160,7 +160,7 @@ import Testing
             #expect(try await sites[0].ask("/p").body == same && page != same, "the first answer told by what the pages differ")
             try await caches[0].remove("/p", host: "Shop")
             #expect(try await sites[0].ask("/p").body != same)
-            // What makes the key too long is no error.
+            // A request whose key would be too long bypasses the cache instead of failing.
             for (host, accept) in [(String(repeating: "x", count: 2_000), ""), ("shop", String(repeating: "x", count: 2_000))] {
                 let before = gate.calls
                 for _ in 0..<2 { #expect(try await sites[0].ask("/p", .get, [.accept: accept], host: host).status == .ok) }
@@ -170,21 +170,21 @@ import Testing
         }
     }
 
-    @Test func pagesLeaveSessionsTheirRoom() async throws {
+    @Test func pagesDoNotEvictSessions() async throws {
         try await withPeers { peers in
             let sessions = PeerCachePersistDriver(peers[0], name: "sessions"), router = Router()
             router.add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
             router.get("login") { _, _ in Self.response(String(repeating: "x", count: 100_000)) }
             let site = Site(router)
             for user in 0..<50 { try await sessions.set(key: "\(user)", value: user, expires: .seconds(3_600)) }
-            // Twice what the peer's store has.
+            // These pages add up to twice the size of the peer's store.
             for number in 0..<250 { try await site.ask("/login?utm=\(number)") }
             for user in 0..<50 { #expect(try await sessions.get(key: "\(user)", as: Int.self) == user) }
         }
     }
 
-    /// As the middleware that compresses: it does not say that its answers depend on the request.
-    @Test func whoCannotReadCompressedPagesGetsOthers() async throws {
+    /// Like the compression middleware, this handler sets `Content-Encoding` but not `Vary`.
+    @Test func compressedPagesVaryByAcceptEncoding() async throws {
         let gate = Gate()
         try await withSites { request, _ in
             let call = try await gate.pass(), encoding = request.headers[.acceptEncoding]
@@ -200,7 +200,7 @@ import Testing
         }
     }
 
-    @Test func whoChangesAPageReadsTheNewOne() async throws {
+    @Test func successfulUnsafeRequestInvalidatesAffectedPages() async throws {
         let gate = Gate()
         try await withSites(2) { request, _ in
             let call = try await gate.pass()
@@ -227,11 +227,11 @@ import Testing
         }
     }
 
-    /// A group and its router may both have it.
-    @Test func theSameCacheTwiceOnARouteDoesNotWaitForItself() async throws {
+    /// A router and one of its groups can both have the middleware.
+    @Test func nestedMiddlewareDoesNotWaitForItself() async throws {
         let gate = Gate()
         try await withPeers { peers in
-            // Whoever waits for itself does so for half of this.
+            // A request that waited for its own load would hang for half of this timeout.
             let cache = ResponseCache(peers[0], options: .init(loadTimeout: .seconds(600))), router = Router()
             router.add(middleware: ResponseCacheMiddleware(cache))
             let group = router.group("products").add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
@@ -244,8 +244,8 @@ import Testing
         }
     }
 
-    /// An address whose answers are not kept, for whatever reason, is no queue.
-    @Test func nobodyWaitsForWhatIsNotKept() async throws {
+    /// Requests for a URL must not queue behind each other if its responses are uncacheable for any reason.
+    @Test func requestsForUncacheableURLsRunConcurrently() async throws {
         struct Broken: Error {}
         let gate = Gate()
         try await withSites(2, .init(loadTimeout: .milliseconds(200))) { request, _ in
@@ -270,7 +270,7 @@ import Testing
                 for client in waiting { _ = await client.result }
                 #expect(try #require(try await caches[0].pages.explain("shop\n\(path)").ttlLeftMilliseconds) > 600_000)
             }
-            // The handler takes longer than anybody waits for it.
+            // The handler now takes longer than `loadTimeout`.
             gate.open(false)
             let before = gate.calls, first = clients("/long")
             try await eventually("whoever comes next need not wait") { try await isKnown("/long") }
@@ -281,14 +281,14 @@ import Testing
         }
     }
 
-    @Test func whoHasThePageIsToldSo() async throws {
+    @Test func conditionalRequestsGetNotModified() async throws {
         let gate = Gate()
         try await withSites { request, _ in
             try await gate.pass()
             #expect(!request.headers.contains(.ifNoneMatch), "the answer is for all")
             return Self.response("page", "max-age=60", request.uri.path == "/own" ? [.eTag: "\"v1,2\"", .lastModified: Self.date] : [:])
         } _: { sites, _ in
-            // Also the first answer has a tag, and is conditional.
+            // Conditional headers also apply to the first response, which comes from the handler.
             #expect(try await sites[0].ask("/own", .get, [.ifNoneMatch: "\"v0\", W/\"v1,2\""]).status == .notModified)
             for path in ["/own", "/made"] {
                 let tag = try #require(try await sites[0].ask(path).headers[.eTag])
@@ -314,7 +314,7 @@ import Testing
         }
     }
 
-    @Test func aHeadIsAnsweredFromThePage() async throws {
+    @Test func headRequestIsServedFromCachedPage() async throws {
         let gate = Gate()
         try await withSites { _, _ in
             Self.response("page \(try await gate.pass())")
@@ -327,7 +327,7 @@ import Testing
         }
     }
 
-    @Test func whatIsForOneClientStaysWithIt() async throws {
+    @Test func privateResponsesAreNotShared() async throws {
         let gate = Gate(), cookie: HTTPFields = [.cookie: "user=1"], credentials: HTTPFields = [.authorization: "Bearer 1"]
         try await withSites(1, .init(ttl: .seconds(60))) { request, _ in
             let call = "\(try await gate.pass())"
@@ -351,17 +351,17 @@ import Testing
             #expect(try await !isKept("/y", credentials), "a page for visitors is none for who names himself")
             #expect(try await isKept("/silent"))
             #expect(try await !isKept("/silent", cookie))
-            // The address was closed to the cache by answers for one client; those for all open it again.
+            // The private responses marked this URL as uncacheable. A shareable response clears the marker.
             _ = try await sites[0].ask("/x")
             #expect(try await isKept("/x"))
         }
     }
 
-    @Test func pagesDifferByWhatVaryNames() async throws {
+    @Test func varyHeadersSelectSeparateVariants() async throws {
         let gate = Gate(), names: [HTTPFields] = [[:], [.acceptLanguage: "de"], [.acceptLanguage: "en"], [.acceptLanguage: ""]]
         try await withSites(2) { request, _ in
             let language = request.headers[.acceptLanguage] ?? "none", call = try await gate.pass()
-            // The German page depends on one header more.
+            // The German page varies on one more header than the others.
             return Self.response(
                 "\(language) \(call)", "max-age=60", [.vary: language == "de" ? "Accept-Language, Accept" : "accept-language"])
         } _: { sites, caches in
@@ -380,7 +380,7 @@ import Testing
         }
     }
 
-    @Test func pagesGoByTheirTags() async throws {
+    @Test func pagesAreRemovedByTag() async throws {
         let many = (0...192).map(String.init).joined(separator: " ")
         let gate = Gate(), tags = ["/a": "1 2 3 4 5 6 7 lamp, all", "/b": "chair  all", "/many": many]
         try await withSites(2) { request, _ in
@@ -404,7 +404,7 @@ import Testing
         }
     }
 
-    @Test func clientsMayAskForANewPage() async throws {
+    @Test func requestDirectivesRefreshOrBypassTheCache() async throws {
         let gate = Gate()
         try await withSites { _, _ in
             Self.response("\(try await gate.pass())")
@@ -433,7 +433,7 @@ import Testing
                     try await writer.finish(nil)
                 })
         } _: { sites, _ in
-            // The calls that three requests need: of a body that turns out too long, one is in vain.
+            // Count the handler calls for three requests. A body of unknown length that turns out to be too large costs one extra call.
             for (path, calls) in [("/k10", 1), ("/u10", 1), ("/k11", 3), ("/u11", 4)] {
                 let before = gate.calls
                 for _ in 0..<3 {
@@ -445,7 +445,7 @@ import Testing
         }
     }
 
-    @Test func aStalePageIsSentWhileANewOneIsMade() async throws {
+    @Test func stalePageIsServedWhileRevalidating() async throws {
         let gate = Gate()
         try await withSites(2, .init(ttl: .milliseconds(200), staleFor: .seconds(60))) { request, _ in
             Self.response("\(try await gate.pass())", request.uri.path == "/strict" ? "max-age=1, must-revalidate" : nil)
@@ -460,7 +460,7 @@ import Testing
                 clients += 1
                 return gate.calls == 2
             }
-            // The handler waits for the test, and nobody but the one who asked it waits for the handler.
+            // The handler is blocked, but only the request that called it has to wait.
             for site in sites { #expect(try await site.ask("/p").body == "1") }
             var body = bodies.makeAsyncIterator()
             for _ in 1..<clients { #expect(await body.next() == "1") }
@@ -468,7 +468,7 @@ import Testing
             #expect(await body.next() == "2")
             try await eventually("others get the new one") { try await sites[1].ask("/p").body != "1" }
 
-            // Nobody gets a page that must not be stale, and it is still made once.
+            // A page with `must-revalidate` is never served stale, and is still regenerated only once.
             let old = try await sites[0].ask("/strict").body
             try await Task.sleep(for: .milliseconds(1_200))
             gate.open(false)
@@ -480,7 +480,7 @@ import Testing
         }
     }
 
-    @Test func anErrorIsNoPage() async throws {
+    @Test func serverErrorsServeStalePageAndAreNotCached() async throws {
         struct Broken: Error {}
         let state = Lock(0), gate = Gate()
         try await withSites(1, .init(ttl: .milliseconds(100), staleFor: .seconds(60), absentFor: .seconds(60))) { _, _ in
@@ -499,7 +499,7 @@ import Testing
                 try await eventually("the handler fails") {
                     let answer = try await sites[0].ask("/p")
                     #expect(answer.body == "page")
-                    // Either that it was a hit, or that the handler was asked.
+                    // `Cache-Status` must report either a hit or a forwarded request, but not both.
                     let words = answer.headers[HTTPField.Name("Cache-Status")!] ?? ""
                     #expect(words.split(separator: "PeerCache;", omittingEmptySubsequences: false).count == 2, "\(words)")
                     return gate.calls > before
@@ -510,7 +510,7 @@ import Testing
                     #expect(try await sites[0].ask("/other").status == .internalServerError)
                 }
             }
-            // What is gone is an answer, which no old page replaces.
+            // A 404 is a valid response, so the stale page must not replace it.
             state.withLock { $0 = 3 }
             try await eventually("it is gone") { try await sites[0].ask("/p").status == .notFound }
             for _ in 0..<5 { #expect(try await sites[0].ask("/p").status == .notFound) }
@@ -519,8 +519,8 @@ import Testing
         }
     }
 
-    /// The site lives without its cache.
-    @Test func withoutAPeerTheHandlerAnswers() async throws {
+    /// The site must keep working while its cache is unavailable.
+    @Test func handlerServesRequestsWhenPeerIsNotRunning() async throws {
         var configuration = CachePeerConfiguration(cluster: "test")
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.requestTimeout = .milliseconds(20)

@@ -10,9 +10,9 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheEngine
 
-/// Whoever knows the id of a session is logged in.
+/// A session ID is a credential. These tests check that the driver hashes IDs, and stays compatible with versions that did not.
 @Suite(.timeLimit(.minutes(2))) struct SessionKeyTests {
-    /// What the driver of commit 923598c does: values are under their keys.
+    /// Imitates the driver of earlier versions, which stores values under their plain keys.
     private struct EarlierDriver {
         let cache: ByteCache
 
@@ -37,13 +37,13 @@ import Testing
         func remove(_ key: String) async throws { try await cache.remove(Array(key.utf8)) }
     }
 
-    /// The driver also looks where earlier versions store, and that place has another owner.
-    @Test func aSilentPeerFailsOnlySessionsOfItsOwn() async throws {
+    /// The driver uses both a session's hashed key and its plain key, which can have different owners.
+    @Test func unresponsiveOwnerOfAlternativeKeyDoesNotFailSession() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
             let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, silent = cluster.peers[2]
             try await cluster.settle()
             let cache = ByteCache(silent, "persist").core, routing = silent.cluster.table.routing
-            /// Ids by whether the silent peer owns their hashes; it owns the ids themselves if it does not.
+            /// Returns IDs for which the unresponsive peer owns only the hashed key, or only the plain key if `hashed` is false.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
                     routing.isOwned(cache.hash(Array(id.utf8))) != hashed
@@ -53,7 +53,7 @@ import Testing
             let new = ids(hashed: false), old = ids(hashed: true)[0]
             try await EarlierDriver(cluster.peers[0]).set(old, "old")
             try await cluster.pause(silent)
-            // At the same time: soon other peers own its keys.
+            // Run the calls concurrently, because other peers will soon take over the paused peer's keys.
             async let set: Void = drivers[0].set(key: new[0], value: "set", expires: .seconds(60))
             async let created: Void = drivers[0].create(key: new[1], value: "created", expires: .seconds(60))
             async let found = drivers[0].get(key: old, as: String.self)
@@ -63,7 +63,7 @@ import Testing
         }
     }
 
-    /// Every key that has a value.
+    /// Returns all keys in the session cache.
     private func keys(_ peer: CachePeer) async throws -> [[UInt8]] {
         let cache = ByteCache(peer, "persist")
         var keys: [[UInt8]] = [], cursor: Int? = 0
@@ -75,7 +75,7 @@ import Testing
         return keys
     }
 
-    @Test func nothingThatIsStoredOrToldLogsIn() async throws {
+    @Test func storedKeysAndStatusDoNotRevealSessionIDs() async throws {
         try await withPeers(2) { peers in
             let drivers = peers.map { PeerCachePersistDriver($0) }, id = "8d1f0c3a-session"
             try await drivers[0].create(key: id, value: "Ada", expires: .seconds(600))
@@ -84,7 +84,7 @@ import Testing
             #expect(stored.count == 1)
             for key in stored {
                 #expect(!String(decoding: key, as: UTF8.self).contains(id))
-                // Not even as it is: whoever has a dump can send any text as a cookie.
+                // The stored key must not work as a session ID either, because anyone with a dump could send it as a cookie.
                 #expect(try await drivers[0].get(key: String(decoding: key, as: UTF8.self), as: String.self) == nil)
             }
             for peer in peers {
@@ -95,8 +95,8 @@ import Testing
         }
     }
 
-    /// The deploy is over; what was stored before it is there.
-    @Test func sessionsOfBeforeStayValid() async throws {
+    /// All instances have been upgraded, but the cache still has sessions that the earlier version stored.
+    @Test func sessionsUnderPlainKeysStayValidAfterUpgrade() async throws {
         try await withPeers(2) { peers in
             let earlier = EarlierDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
             for id in ["read", "renewed", "changed", "removed"] { try await earlier.set(id, "Ada") }
@@ -116,8 +116,8 @@ import Testing
         }
     }
 
-    /// The first instance runs the earlier version: what either writes or removes the other one sees.
-    @Test func bothVersionsServeTheSameUsers() async throws {
+    /// The first instance runs the earlier version. Each version must see the other's writes and removals.
+    @Test func mixedVersionsShareSessions() async throws {
         try await withPeers(2, configure: { if $0.discovery.isNone { $0.versionHigh = 1 } }) { peers in
             let earlier = EarlierDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
             for id in (0..<10).map({ "session \($0)" }) {

@@ -7,7 +7,7 @@ import Testing
 
 @testable import PeerCacheHummingbird
 
-/// What may be kept, for whom, and how long.
+/// Tests which responses may be cached, for which clients and for how long.
 struct TermsTests {
     private func terms(
         _ control: String?, status: HTTPResponse.Status = .ok, _ more: HTTPFields = [:], request: HTTPFields = [:], ttl: Duration? = nil
@@ -30,11 +30,11 @@ struct TermsTests {
         ("no-store, max-age=60", nil), ("no-cache, max-age=60", nil), ("private, max-age=60", nil), ("private=\"a, b\", max-age=60", nil),
         ("public", nil), ("", nil), (",,=,;", nil),
     ])
-    func howLong(control: String, seconds: UInt64?) throws {
+    func freshnessLifetimeFollowsCacheControl(control: String, seconds: UInt64?) throws {
         #expect(try terms(control)?.freshMilliseconds == seconds.map { $0 * 1000 })
     }
 
-    @Test func whatSaysNothingHasTheTimeOfTheCache() throws {
+    @Test func defaultTTLAppliesOnlyToCacheableResponses() throws {
         #expect(try terms(nil) == nil)
         #expect(try terms(nil, ttl: .milliseconds(1_500))?.freshMilliseconds == 1_500)
         #expect(try terms("public", ttl: .seconds(9))?.audience == .everyone)
@@ -50,7 +50,7 @@ struct TermsTests {
         }
     }
 
-    @Test func forWhom() throws {
+    @Test func audienceDependsOnCookiesAndAuthorization() throws {
         let cookie: HTTPFields = [.cookie: "a=b"], credentials: HTTPFields = [.authorization: "Bearer x"]
         #expect(try terms(nil, request: cookie, ttl: .seconds(9)) == nil)
         #expect(try terms("max-age=9", request: cookie)?.audience == .visitors)
@@ -62,12 +62,12 @@ struct TermsTests {
         ("max-age=1", 100, 100), ("max-age=1, stale-while-revalidate=7", 7, 100), ("max-age=1, stale-if-error=500", 100, 100),
         ("max-age=1, must-revalidate, stale-if-error=5", 0, 0), ("s-maxage=1", 0, 0), ("max-age=1, stale-while-revalidate=0", 0, 100),
     ])
-    func howStale(control: String, stale: UInt64, error: UInt64) throws {
+    func staleWindowsFollowDirectivesUpToStaleFor(control: String, stale: UInt64, error: UInt64) throws {
         let terms = try #require(try terms(control))
         #expect(terms.staleMilliseconds == stale * 1000 && terms.errorMilliseconds == error * 1000)
     }
 
-    @Test func theCodecKeepsEverything() throws {
+    @Test func codecRoundTripsEveryEntryKind() throws {
         let terms = Terms(audience: .visitors, freshMilliseconds: 1, staleMilliseconds: 2, errorMilliseconds: 3)
         let fields: HTTPFields = [.contentType: "text/plain", .eTag: "\"x\"", .link: "a", .link: "b"]
         let page = Page(
@@ -78,7 +78,7 @@ struct TermsTests {
         #expect(
             decoded.response.headers == page.response.headers && decoded.body == page.body && decoded.terms == terms && decoded.made == 77)
         #expect(decoded.status.code == 404 && decoded.status.reasonPhrase == "Gone away")
-        // Cut off anywhere before the body it is no page.
+        // Decoding must fail if the bytes are truncated anywhere before the body.
         for count in 0..<(bytes.readableBytes - 4) {
             #expect(throws: BadPage.self) { try ValueCodec.kept.decode(try #require(bytes.getSlice(at: 0, length: count))) }
         }

@@ -10,7 +10,7 @@ import Testing
 
 @testable import PeerCacheHummingbird
 
-/// Peers of one cluster in this process. All end before `body`'s caller goes on.
+/// Runs `body` with a cluster of peers in this process. All peers have stopped by the time this returns.
 func withPeers<Result: Sendable>(
     _ count: Int = 1, configure: (inout CachePeerConfiguration) -> Void = { _ in }, _ body: ([CachePeer]) async throws -> Result
 ) async throws -> Result {
@@ -40,7 +40,7 @@ func withPeers<Result: Sendable>(
     }
 }
 
-/// The condition is the assertion; the time is only a bound.
+/// Polls until `condition` is true, and fails the test if it never is. The timeout only prevents a hang.
 func eventually(_ what: Comment, _ condition: () async throws -> Bool) async throws {
     for _ in 0..<6_000 {
         if try await condition() { return }
@@ -50,14 +50,14 @@ func eventually(_ what: Comment, _ condition: () async throws -> Bool) async thr
     throw CancellationError()
 }
 
-/// What a client got.
+/// The response that a client received.
 struct Answer: Sendable {
     var status: HTTPResponse.Status
     var headers: HTTPFields
     var body: String
 }
 
-/// Calls a router as its server does, without a connection.
+/// Sends requests to a router as a server would, but without a network connection.
 struct Site: Sendable {
     private let responder: RouterResponder<BasicRequestContext>
 
@@ -80,7 +80,7 @@ struct Site: Sendable {
     }
 }
 
-/// Counts the calls of a handler, and holds them while it is closed.
+/// Counts the calls to a handler, and blocks them while it is closed.
 final class Gate: Sendable {
     private let state = Lock<(calls: Int, isOpen: Bool)>((0, true))
     var calls: Int { state.withLock { $0.calls } }

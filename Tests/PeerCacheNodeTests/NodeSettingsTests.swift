@@ -8,7 +8,7 @@ import Testing
 
 @testable import peercache_node
 
-/// What `peercache-node` makes of its options.
+/// Tests how `peercache-node` turns its options into a configuration.
 struct NodeSettingsTests {
     private func settings(_ options: [String: String], _ environment: [String: String] = [:]) -> Settings {
         Settings(ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: environment)), options: options)
@@ -36,7 +36,7 @@ struct NodeSettingsTests {
         try body(file.path)
     }
 
-    @Test func anOptionWinsOverItsVariable() throws {
+    @Test func optionOverridesEnvironmentVariable() throws {
         let environment = [
             "PEERCACHE_BIND": "127.0.0.1:1", "PEERCACHE_MEMORY": "1GB", "PEERCACHE_ZONE": "", "PEERCACHE_MINIMUM_PEERS": "2",
         ]
@@ -48,21 +48,21 @@ struct NodeSettingsTests {
     }
 
     @Test(arguments: [("128MB", 128 << 20), ("64 mib", 64 << 20), ("3g", 3 << 30), ("5000000B", 5_000_000)])
-    func amountsHaveUnits(text: String, bytes: Int) throws { #expect(try configuration(["memory": text]).memory == .bytes(bytes)) }
+    func memoryAcceptsUnits(text: String, bytes: Int) throws { #expect(try configuration(["memory": text]).memory == .bytes(bytes)) }
 
-    @Test func aLineBreakIsNoPartOfASecret() throws {
+    @Test func trailingNewlinesAreStrippedFromSecretFile() throws {
         let secret = "0123456789abcdef0123456789abcdef"
         for end in ["", "\n", "\r\n", "\n\n"] {
             try withFile(secret + end) { path in
                 let found = try configuration(["bind": "0.0.0.0:7600", "secretFile": path])
-                // The library's own check, which refuses white space.
+                // Creating a peer runs the library's own validation, which rejects whitespace.
                 _ = try CachePeer(configuration: found)
                 #expect("\(try #require(found.security))".contains("\"\(secret)\""))
             }
         }
     }
 
-    @Test func certificatesTakeThePlaceOfTheSecret() throws {
+    @Test func certificatesTakePrecedenceOverSecret() throws {
         let all: [String: String] = [
             "bind": "0.0.0.0:7600", "tlsCertificate": "/c.pem", "tlsKey": "/k.pem", "tlsRoots": "/r.pem",
             "tlsNames": "a.internal, *.b.internal",
@@ -82,12 +82,12 @@ struct NodeSettingsTests {
         ] {
             expectProblem(all.filter { $0.key != name }, "\(option) is missing")
         }
-        // The files are read when the peer is made.
+        // The certificate files are read when the peer is created.
         #expect { try CachePeer(configuration: configuration(all)) } throws: { "\($0)".contains("/c.pem") }
     }
 
-    /// The command line hands its options over by their names, so a name that nothing reads would have no effect.
-    @Test func everyOptionArrives() throws {
+    /// Options are passed on by name, so an option whose name no setting reads would be silently ignored.
+    @Test func everyOptionReachesTheConfiguration() throws {
         try withFile("0123456789abcdef") { file in
             let arguments = [
                 "--bind", "0.0.0.0:1", "--advertise", "a:2", "--peers", "p:3", "--secret-file", file, "--tls-certificate", "/c",
@@ -116,7 +116,7 @@ struct NodeSettingsTests {
         #expect(try settings.text("ttl") == "1h" && settings.logLevel == .debug)
     }
 
-    @Test func whatCannotBeSaysWhatToChange() throws {
+    @Test func invalidSettingsThrowErrorsWithARemedy() throws {
         expectProblem(["bind": "0.0.0.0:7600"], "openssl rand -hex 32", "--secret-file (PEERCACHE_SECRET_FILE)")
         expectProblem(["secretFile": "/no/such/file"], "--secret-file", "/no/such/file", "cannot be read")
         try withFile("\n") { expectProblem(["secretFile": $0], "is empty", "openssl") }

@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCache
 @testable import peercache_node
 
-/// Settings as people type them, and files as editors save them, give what was meant or a message that names the cause.
+/// Checks that common spellings and editor artifacts in settings either work as intended or produce a message that names the cause.
 final class TypedSettingsTests {
     private static let secret = "0123456789abcdef0123456789abcdef"
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
@@ -45,7 +45,7 @@ final class TypedSettingsTests {
 
     private var warnings: [String] { recorder.lines.all.withLock { $0 } }
 
-    /// The message with which a node refuses to start.
+    /// Returns the error message with which a node refuses to start.
     private func refusal(_ environment: [String: String], _ arguments: [String] = []) throws -> String {
         let settings = try settings(environment.merging(["PEERCACHE_REDIS": "127.0.0.1:0"]) { given, _ in given }, arguments)
         let error = try #require(throws: PeerCacheError.self) { try Node(settings) }
@@ -85,7 +85,7 @@ final class TypedSettingsTests {
         #expect(options.contains("bind") && Set(options).isSubset(of: Settings.names))
     }
 
-    @Test func repeatedPeersAddUpAndOtherRepeatsAreLogged() throws {
+    @Test func repeatedPeersAccumulateAndOtherRepeatsAreLogged() throws {
         let found = try settings([:], ["--peers", "a:1", "--peers", "b:2", "--memory", "8MB", "--memory", "9MB"]).node
         #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.memory == .megabytes(9))
         #expect(warnings == ["--memory was given 2 times; only the last value is used"])
@@ -128,14 +128,14 @@ final class TypedSettingsTests {
         #expect(found.admin == nil && found.security != nil && warnings == [])
     }
 
-    /// Running peers may have the same characters in their name, and a rolling deploy must not split the cluster.
+    /// Running peers may have the same stray characters in their cluster name, and a rolling deploy must not split the cluster.
     @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_CLUSTER": name]).node.cluster == name)
         #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") && $0.contains(cause) }, "\(warnings)")
     }
 
-    @Test func aNumberOfDatabasesIsACount() throws {
+    @Test func numericDatabasesValueIsACount() throws {
         #expect(try settings(["PEERCACHE_DATABASES": "16"]).databaseNames == settings([:]).databaseNames)
         #expect(try settings(["PEERCACHE_DATABASES": "'2'\r"]).databaseNames == ["redis-0", "redis-1"])
         #expect(try settings(["PEERCACHE_DATABASES": "16, pages"]).databaseNames == ["16", "pages"])
@@ -143,7 +143,7 @@ final class TypedSettingsTests {
 
     // MARK: Secrets
 
-    @Test func secretFilesOfWindowsGiveTheSameSecret() throws {
+    @Test func secretFilesWithWindowsEncodingsAreAccepted() throws {
         let text = "\u{FEFF}\(Self.secret)\r\n"
         let littleEndian = text.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
         let bigEndian = text.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }

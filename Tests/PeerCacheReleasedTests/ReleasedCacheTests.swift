@@ -13,7 +13,7 @@ private struct ArticleID: RawRepresentable, CacheKey { var rawValue: Int }
 
 private enum Language: String, CacheKey, CaseIterable { case english, french }
 
-/// A key with a byte form of its own.
+/// A key type with a custom byte representation.
 private struct Tile: CacheKey {
     var x: UInt8, y: UInt8
 
@@ -37,8 +37,9 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
     try? await cache.get(key)
 }
 
+/// Checks the released API for reading and writing caches.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedCacheTests {
-    @Test func readingAndWriting() async throws {
+    @Test func readsAndWritesAreSharedBetweenPeers() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("names", key: Int.self, value: String.self) { $0 < 100 ? "name \($0)" : nil } }
             let (here, there) = (caches[0], caches[1])
@@ -58,7 +59,7 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
             try await here.removeAll()
             try await eventually("all are loaded again") { try await there.get(1) == "name 1" }
 
-            // Methods as values, and generic code.
+            // Methods must also be usable as function values and from generic code.
             let read: @Sendable (Int) async throws -> String? = here.get
             let write: (Int, String, Duration?) async throws -> Void = here.set
             let remove: (Int) async throws -> Void = here.remove
@@ -70,7 +71,7 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         }
     }
 
-    @Test func allKindsOfKeysAndValues() async throws {
+    @Test func allKeyAndValueTypesRoundTrip() async throws {
         try await withPeers(2) { peers in
             func check<Key: CacheKey, Value: Sendable & Equatable>(
                 _ key: Key, _ value: Value, _ make: (CachePeer) -> Cache<Key, Value>
@@ -104,7 +105,7 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         }
     }
 
-    @Test func versionsOfTheDataSource() async throws {
+    @Test func sourceVersionsRejectOlderWrites() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { peer in
                 peer.cache(
@@ -119,7 +120,7 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         }
     }
 
-    @Test func strictCaches() async throws {
+    @Test func strictCacheReadsSeeCompletedWrites() async throws {
         try await withPeers(3, configure: { $0.minimumPeers = 2 }) { peers in
             var options = CacheOptions()
             options.ttl = .seconds(600)
@@ -139,8 +140,8 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         }
     }
 
-    /// Peers of several revisions must find the same owner for a key: by its bytes.
-    @Test func keysHaveTheSameBytes() throws {
+    /// A key's bytes determine its owner, so peers of different versions must encode keys identically.
+    @Test func keyEncodingIsUnchanged() throws {
         func bytes(_ key: some CacheKey) -> [UInt8] { key.withKeyBytes { Array($0) } }
         #expect(bytes("é") == [0xC3, 0xA9] && bytes([UInt8]([9, 0])) == [9, 0])
         #expect(bytes(258) == [0, 0, 0, 0, 0, 0, 1, 2] && bytes(-1) == bytes(UInt64.max))

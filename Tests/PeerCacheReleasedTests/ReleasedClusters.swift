@@ -2,8 +2,9 @@ import PeerCache
 import ServiceLifecycle
 import Testing
 
-// These programs use all that is public in the revision that counts as released (a5176cb), as its users do: with imports, trailing closures,
-// default values and switches without `default`. They must compile and pass as they are. Change them only to add what they lack.
+// These tests use the whole public API of the revision that counts as released (a5176cb) the way applications do, with plain imports,
+// trailing closures, default arguments and switches without `default`. They must keep compiling and passing unmodified. Change them only to
+// add missing coverage.
 
 struct NotInTime: Error { var what: String }
 
@@ -24,14 +25,14 @@ func shopConfiguration(
     configuration.discovery = seeds.isEmpty ? .none : .peers(seeds)
     configuration.security = .sharedSecret("a secret of the tests, long enough")
     configuration.memory = .megabytes(8)
-    configuration.requestTimeout = .seconds(30)  // a busy machine is slow, and a fallback load counts elsewhere
+    configuration.requestTimeout = .seconds(30)  // On a busy machine, a timeout would cause a fallback load and change the counters.
     configuration.leaveGrace = .milliseconds(20)
     configuration.logger.logLevel = .error
     configure(&configuration)
     return configuration
 }
 
-/// Runs peers in this process until `body` ends; each knows the first.
+/// Runs peers in this process until `body` returns. Each peer uses the earlier ones as seeds.
 func withPeers(
     _ count: Int, configure: (inout CachePeerConfiguration) -> Void = { _ in }, _ body: ([CachePeer]) async throws -> Void
 ) async throws {

@@ -16,7 +16,7 @@ private actor ChangingRegistry: PeerDiscovery {
 }
 
 extension CachePeerConfiguration {
-    /// A program's own shorthand.
+    /// A convenience constructor like one that an application might define.
     fileprivate static func small(_ cluster: String, change: (inout Self) -> Void) -> Self {
         var configuration = Self(cluster: cluster)
         configuration.memory = .megabytes(4)
@@ -25,8 +25,9 @@ extension CachePeerConfiguration {
     }
 }
 
+/// Checks the released configuration API and its defaults.
 @Suite struct ReleasedConfigurationTests {
-    @Test func defaultsAreTheSame() {
+    @Test func defaultsAreUnchanged() {
         let peer = CachePeerConfiguration(cluster: "shop")
         #expect(peer.cluster == "shop" && peer.role == .peer && peer.advertise == nil && peer.hashKey == nil)
         #expect(peer.bind == CachePeerConfiguration.Endpoint(host: "127.0.0.1", port: 7600))
@@ -88,7 +89,7 @@ extension CachePeerConfiguration {
         #expect(peer.id.count == 32 && peer.address == nil)
     }
 
-    @Test func everyChoiceIsThere() throws {
+    @Test func everyReleasedChoiceIsAvailable() throws {
         let discoveries: [CachePeerConfiguration.Discovery] = [
             .none, .peers(["127.0.0.1:7600"]), .dns("shop-cache.default.svc", port: 7600),
             .dns(service: "_cache._tcp.shop.default.svc.cluster.local"), .custom(ChangingRegistry()),
@@ -129,7 +130,7 @@ extension CachePeerConfiguration {
         #expect(Set([CachePeerConfiguration.FailureDetection.standard, .fast]).count == 2)
     }
 
-    @Test func whatIsImpossibleIsRefused() {
+    @Test func invalidConfigurationThrows() {
         #expect { try CachePeer(configuration: .small("") { _ in }) } throws: { error in
             guard let error = error as? PeerCacheError else { return false }
             return error.code == .invalidConfiguration && error.message.contains("cluster") && error.underlying == nil

@@ -2,10 +2,11 @@ import NIOCore
 import PeerCache
 import Testing
 
+/// Checks the released error codes and the failures that produce them.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedErrorTests {
     private struct NoDatabase: Error {}
 
-    /// As programs choose what to answer.
+    /// Classifies an error as an application would when it chooses a response.
     private func advice(_ error: any Error) -> String {
         guard let error = error as? PeerCacheError else { return "own" }
         return switch error.code {
@@ -18,7 +19,7 @@ import Testing
         }
     }
 
-    @Test func codesHaveTheirNames() {
+    @Test func errorCodesKeepTheirNames() {
         let codes: [PeerCacheError.Code] = [
             .invalidConfiguration, .notRunning, .alreadyRunning, .addressUnavailable, .keyTooLong, .valueTooLarge, .incompatibleCache,
             .loadFailed, .loadTimedOut, .encodingFailed, .overloaded, .indeterminate, .quorumUnavailable, .peerUnreachable,
@@ -35,7 +36,7 @@ import Testing
         #expect(Set(codes).count == codes.count)
     }
 
-    @Test func whatGoesWrongHasItsCode() async throws {
+    @Test func eachFailureThrowsItsErrorCode() async throws {
         func expect(_ expected: String, _ code: PeerCacheError.Code?, _ body: () async throws -> Void) async {
             do {
                 try await body()
@@ -69,7 +70,7 @@ import Testing
                 #expect(error.code == .encodingFailed && error.underlying is NoDatabase && error.line > 0 && !error.file.isEmpty)
                 #expect(error.description.hasPrefix("PeerCacheError.encodingFailed: \(error.message)"))
             }
-            // The port is taken.
+            // Start a second peer on a port that is already in use.
             let port = try #require(peer.address?.split(separator: ":").last.flatMap { Int($0) })
             var second = shopConfiguration()
             second.bind.port = port

@@ -2,7 +2,7 @@ import PeerCache
 import PeerCacheTesting
 import Testing
 
-/// Invalidation, bulk writes, and what `explain` reports about them.
+/// Checks the released API for invalidation, bulk writes and `explain`.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedInvalidationTests {
     @Test func invalidateRemovesKeysAndTags() async throws {
         try await withPeers(2) { peers in

@@ -8,9 +8,9 @@ private struct Row: Codable, Sendable, Equatable {
     var visits = 0
 }
 
-/// Loaders that decide more than the value, callers that load, and changes at the owner.
+/// Checks the released API for `getOrLoad`, loaders that return `Loaded`, atomic updates and tags.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedLoadingTests {
-    @Test func callersLoadWhatNobodyHas() async throws {
+    @Test func getOrLoadRunsTheClosureOnlyOnAMiss() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self, options: .init(staleFor: .seconds(60))) }
             for key in 0..<10 {
@@ -26,7 +26,7 @@ private struct Row: Codable, Sendable, Equatable {
         }
     }
 
-    @Test func loadersDecideMoreThanTheValue() async throws {
+    @Test func loadedControlsTTLTagsAndStorage() async throws {
         let clock = ManualClock(), calls = Mutex(0), peer = try CachePeer.alone(clock: clock)
         let pages = peer.cache("pages", key: String.self, value: String.self, codec: .utf8, options: .init(ttl: .seconds(600))) {
             (path: String, old: String?) -> Loaded<String> in
@@ -43,14 +43,14 @@ private struct Row: Codable, Sendable, Equatable {
         #expect(try await pages.get("/a") == "/a")
         for _ in 0..<2 { #expect(try await pages.get("/mine") == "/mine") }
         #expect(calls.withLock(\.self) == 6)
-        // One call for many keys; those that the result lacks have no value.
+        // A batch loader takes many keys in one call. Keys that it omits have no value.
         let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8, batch: 100) { keys in
             Dictionary(uniqueKeysWithValues: keys.filter { $0 < 20 }.map { ($0, Loaded("name \($0)")) })
         }
         #expect(try await names.getMany(18..<23) == [18: "name 18", 19: "name 19"])
     }
 
-    @Test func valuesAreChangedAtTheirOwner() async throws {
+    @Test func updateAndTouchWorkFromEveryPeer() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self) }
             for round in 1...3 {
@@ -74,7 +74,7 @@ private struct Row: Codable, Sendable, Equatable {
         }
     }
 
-    @Test func tagsAndLists() async throws {
+    @Test func keysOmitsValuesRemovedByTag() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self) }
             for key in 0..<30 { try await caches[key % 2].set(key, "text", ttl: .seconds(60), tags: ["\(key % 3)", "all"]) }

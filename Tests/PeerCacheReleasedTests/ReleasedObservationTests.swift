@@ -6,7 +6,7 @@ import ServiceLifecycle
 import Testing
 
 extension PeerEvent {
-    /// Lists all cases without `default`: a further case would break programs that do.
+    /// Describes the event. The switch has no `default`, so a new case would break programs like this one.
     fileprivate var line: String {
         switch self {
         case .joined(let member): "joined \(member.name) \(member.zone) \(member.id) \(member.address)"
@@ -34,14 +34,15 @@ extension PeerEvent {
     }
 }
 
+/// Checks the released API for events, snapshots, key explanations and metrics.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedObservationTests {
-    @Test func eventsTellWhoJoinsAndLeaves() async throws {
+    @Test func eventsReportJoinsAndLeaves() async throws {
         try await withPeers(1) { peers in
             let events = peers[0].events
             var configuration = shopConfiguration(seeds: [try #require(peers[0].address)])
             configuration.identity.name = "shop-2"
             let second = try CachePeer(configuration: configuration)
-            // As in a program's main function.
+            // Run the peer as an application's main function would.
             let service: any Service = second
             let group = ServiceGroup(services: [service], logger: configuration.logger)
             async let run: Void = group.run()
@@ -58,9 +59,9 @@ extension PeerEvent {
         #expect(PeerEvent.foreignPeer(address: "a", reason: "b").line == "foreign a: b")
     }
 
-    @Test func snapshotsAndExplanations() async throws {
+    @Test func snapshotAndExplainReportCacheState() async throws {
         try await withPeers(2) { peers in
-            // Near copies must outlast the second round, on a busy machine too.
+            // The near-cache entries must survive until the second read, even on a busy machine.
             let options = CacheOptions(ttl: .seconds(60), nearFor: .seconds(60))
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) { "row \($0)" } }
             let cache = caches[0]
@@ -106,8 +107,8 @@ extension PeerEvent {
         }
     }
 
-    /// During a deploy a program reads what instances of the released revision encoded.
-    @Test func whatWasEncodedCanBeDecoded() throws {
+    /// During a deploy, an application may decode data that instances of the released revision encoded.
+    @Test func releasedJSONStillDecodes() throws {
         let counts = """
             {"nearHits":1,"nearSamples":2,"nearStale":1,"ownHits":3,"peerHits":4,"misses":5,"loads":6,"loadErrors":7,"coalescedWaits":8,
             "fallbackLoads":9,"loadsRefused":10,"loadsRunning":11,"served":12,"sets":13,"removes":14,"entries":15,"bytes":16}
@@ -134,8 +135,8 @@ extension PeerEvent {
         #expect(try decoder.decode(PeerEvent.Member.self, from: Data(member.utf8)).zone == "z")
     }
 
-    /// Dashboards and alerts name them.
-    @Test func metricsHaveTheirNames() throws {
+    /// Dashboards and alerts depend on these names.
+    @Test func metricsKeepTheirNames() throws {
         let metrics = TestMetrics()
         var configuration = shopConfiguration()
         configuration.metricsFactory = metrics

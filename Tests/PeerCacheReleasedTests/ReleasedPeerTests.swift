@@ -8,7 +8,7 @@ private actor PriceTable {
     func raisePrice() { price += 1 }
 }
 
-/// Running a peer without a `ServiceGroup`, reading its settings from the environment, and values that every instance has.
+/// Checks the released API for running without a `ServiceGroup`, reading settings from the environment, and `Everywhere` values.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedPeerTests {
     @Test func stopEndsRun() async throws {
         let peer = try CachePeer(configuration: shopConfiguration())

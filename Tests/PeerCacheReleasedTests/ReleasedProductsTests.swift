@@ -9,7 +9,7 @@ import PeerCacheTesting
 import ServiceLifecycle
 import Testing
 
-/// A store of the program's own behind the cluster, as its tests have it.
+/// A custom tier store like one that an application might use in its tests.
 private struct OurStore: TierStore {
     let memory = MemoryTierStore()
 
@@ -21,9 +21,10 @@ private struct OurStore: TierStore {
     }
 }
 
+/// Checks the released API of the test support, tier, Redis and Hummingbird integrations.
 @Suite(.timeLimit(.minutes(3))) struct ReleasedProductsTests {
-    /// As a program's tests use it: what a deploy and a crash do to its values.
-    @Test func clustersWithinATest() async throws {
+    /// Uses a test cluster as an application's tests would, to check what a deploy does to its values.
+    @Test func testClusterSupportsJoinStopAndClockAdvance() async throws {
         let values = try await withTestCluster(
             2, configure: { $0.memory = .megabytes(8) },
             prepare: { _ = $0.cache("c", key: Int.self, value: String.self) }
@@ -38,13 +39,13 @@ private struct OurStore: TierStore {
             return try await cache(third).getMany(0..<50)
         }
         #expect(values.keys.sorted() == Array(10..<50))
-        // What else can be done to them takes seconds: that they are there is enough here.
+        // The other faults take seconds to run, so only check that their methods exist.
         _ = (TestCluster.kill, TestCluster.pause, TestCluster.resume, TestCluster.divide, TestCluster.heal)
         let error = await #expect(throws: TestClusterError.self) { try await withTestCluster(0) { _ in } }
         #expect(error?.description.isEmpty == false)
     }
 
-    @Test func aStoreBehindTheCluster() async throws {
+    @Test func customTierStoreKeepsValuesAcrossRestarts() async throws {
         try await checkTierStore(OurStore())
         let store = OurStore()
         for round in 0..<2 {
@@ -60,7 +61,7 @@ private struct OurStore: TierStore {
             configuration: shopConfiguration { $0.tier = .redis("redis://user:password@127.0.0.1:6379/0", keepFor: .seconds(60)) })
     }
 
-    @Test func clientsOfRedisUseACache() async throws {
+    @Test func redisClientsShareTypedCaches() async throws {
         try await withPeers(1) { peers in
             let port = try RedisPort(
                 peers[0], host: "127.0.0.1", port: 0, password: nil,
@@ -91,8 +92,8 @@ private struct OurStore: TierStore {
         }
     }
 
-    /// Sessions and cached pages, as a site registers them.
-    @Test func partsOfAWebSite() async throws {
+    /// Registers sessions and a response cache as a website would.
+    @Test func persistDriverAndResponseCacheAreUsable() async throws {
         let peer = try CachePeer.alone()
         let sessions: any PersistDriver = PeerCachePersistDriver(peer, name: "sessions")
         try await sessions.create(key: "id", value: "Ada", expires: .seconds(60))

@@ -2,9 +2,10 @@ import PeerCache
 import PeerCacheTesting
 import Testing
 
+/// Checks the released API of `HashRing`, `ManualClock` and `SeededRandom`.
 @Suite struct ReleasedToolsTests {
-    /// Programs store things by what the ring says: it must go on saying that.
-    @Test func theRingNamesTheSameNodes() {
+    /// Applications place their own data with the ring, so its results must never change.
+    @Test func hashRingPlacementIsUnchanged() {
         var ring = HashRing()
         for number in 1...5 { ring.add("node-\(number)") }
         ring.add("node-5", weight: 3)
@@ -17,7 +18,7 @@ import Testing
         #expect(HashRing(virtualNodes: 10).node(forKey: "a") == nil)
     }
 
-    @Test func clocksStandStillUntilTheyAreMoved() {
+    @Test func manualClockMovesOnlyWhenAdvancedOrSet() {
         let clock = ManualClock()
         #expect(clock.nanoseconds == 0 && clock.wallMilliseconds == 1_700_000_000_000)
         clock.advance(by: .milliseconds(1500))
@@ -27,7 +28,7 @@ import Testing
         #expect(ManualClock(wallMilliseconds: 7).wallMilliseconds == 7)
     }
 
-    @Test func aSeedGivesTheSameNumbers() {
+    @Test func seededRandomSequenceIsUnchanged() {
         var random = SeededRandom(seed: 0)
         #expect(random.next() == 0xE220_A839_7B1D_CDAF)
         var generator: any RandomNumberGenerator = SeededRandom(seed: 17)
