@@ -30,7 +30,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// - Throws: The loader's error if it ran in this process, or `.loadFailed` with a description of that error if it ran on another peer.
     ///   Throws `.encodingFailed` if the loaded value cannot be encoded, and `.notRunning` if the peer does not start within the request
     ///   timeout. Also `.loadTimedOut`, `.overloaded`, `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.peerUnreachable`,
-    ///   `.shuttingDown` and `CancellationError`.
+    ///   `.shuttingDown` and `CancellationError`. A strict cache without a loader can also throw `.quorumUnavailable`.
     @inlinable
     public func get(_ key: Key) async throws -> Value? {
         if let value = nearValue(key) { return value }
