@@ -2,7 +2,7 @@
 import Foundation
 import PackageDescription
 
-// In CI those of the examples, too: the library is built once for both.
+// CI enables the examples' traits as well, so that the library is built only once for both packages.
 let traits: Set<Package.Dependency.Trait> =
     Context.environment["PEERCACHE_CI"] == nil ? ["Lua", "Zstd"] : [.defaults, "Hummingbird", "Zstd"]
 
@@ -22,7 +22,7 @@ let package = Package(
         .target(name: "SharedSimulation", dependencies: [.product(name: "PeerCacheTesting", package: "PeerCache")], packageAccess: false),
         // Exposes the library's stores and the simulator to the programs below.
         .target(name: "PeerCacheBenchSupport", dependencies: ["SharedSimulation"], packageAccess: false),
-        // What Swift does not see of the system: cores of threads, counters of connections.
+        // System facilities that Swift cannot access directly, namely thread affinity and connection counters.
         .target(name: "CBenchSystem"),
         .executableTarget(
             name: "peercache-bench",
@@ -38,7 +38,7 @@ let package = Package(
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ]),
-        // Counts allocations by taking the place of malloc.
+        // Counts allocations by interposing malloc.
         .target(name: "CAllocations"),
         .executableTarget(
             name: "peercache-guard",
@@ -59,7 +59,7 @@ let package = Package(
     swiftLanguageModes: [.v6]
 )
 
-// As in the library's own manifest.
+// Enable the same upcoming features as the library's manifest does.
 let features = ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
 for target in package.targets where !target.name.hasPrefix("C") {
     target.swiftSettings = (target.swiftSettings ?? []) + features.map { .enableUpcomingFeature($0) }

@@ -1,8 +1,8 @@
 internal import PeerCacheStore
 
-/// Replays requests against an eviction policy alone, without values: what hit ratios are measured with.
+/// Replays requests against an eviction policy without storing any values. The `hit-ratio` command uses it to measure hit ratios.
 public final class PolicySimulation {
-    /// What is simulated.
+    /// The eviction policy to simulate.
     public enum Policy: String, Sendable, CaseIterable {
         /// Least recently used.
         case lru
@@ -16,13 +16,14 @@ public final class PolicySimulation {
     private let memory = HeapMemory()
     private var policy: EvictionPolicy
     private var clock = EraClock()
-    /// Handle by id, 0 when the id is not held.
+    /// The entry handle for each ID, or 0 if the ID is not cached.
     private var handles: [UInt32] = []
 
+    /// Creates an empty simulated cache.
     /// - Parameters:
-    ///   - capacity: sum of the sizes of what is held at most.
-    ///   - entriesExpected: for how many entries the policy reserves memory at once.
-    ///   - seed: of the hashes.
+    ///   - capacity: The maximum total size of the cached entries.
+    ///   - entriesExpected: The number of entries for which the policy reserves memory up front.
+    ///   - seed: The seed for hashing IDs.
     public init(_ policy: Policy, capacity: Int, entriesExpected: Int, seed: UInt64) {
         self.capacity = capacity
         hashSeed = seed
@@ -36,8 +37,9 @@ public final class PolicySimulation {
 
     deinit { policy.releaseMemory(memory) }
 
-    /// A get, and on a miss a fill with `size`. A hit keeps the stored size; what is larger than the capacity is not stored.
-    /// - Returns: whether it was a hit.
+    /// Simulates a read that inserts an entry of `size` on a miss. A hit keeps the stored size, and an entry larger than the capacity is
+    /// not stored.
+    /// - Returns: Whether the read was a hit.
     public func request(id: Int, size: Int) -> Bool {
         if id >= handles.count { handles.append(contentsOf: repeatElement(0, count: id + 1 - handles.count)) }
         if handles[id] != 0 {
@@ -59,7 +61,7 @@ public final class PolicySimulation {
         return false
     }
 
-    /// The finalizer of SplitMix64 over id and seed.
+    /// Hashes the ID and the seed with the SplitMix64 finalizer.
     private func hash(_ id: Int) -> UInt32 {
         var mixed = (UInt64(truncatingIfNeeded: id) &+ 1) &* 0x9E37_79B9_7F4A_7C15 ^ hashSeed
         mixed = (mixed ^ mixed >> 30) &* 0xBF58_476D_1CE4_E5B9
@@ -68,7 +70,7 @@ public final class PolicySimulation {
     }
 }
 
-/// Entries in an array; position 0 is no entry.
+/// The array-backed entry storage on which the simulated policy operates. Handle 0 means no entry.
 private final class SimulatedEntries: PolicyEntries {
     struct Entry {
         var id = 0, cost = 0
@@ -88,7 +90,7 @@ private final class SimulatedEntries: PolicyEntries {
         return UInt32(all.count - 1)
     }
 
-    /// - Returns: the entry's id.
+    /// Frees an entry and returns its ID.
     func remove(_ handle: UInt32) -> Int {
         free.append(handle)
         return all[Int(handle)].id

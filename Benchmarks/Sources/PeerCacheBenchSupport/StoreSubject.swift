@@ -1,12 +1,12 @@
 internal import PeerCacheCore
 internal import PeerCacheStore
 
-/// The byte store as the benchmarks drive it. Not API: made for the package `Benchmarks`, changes without notice.
+/// Exposes the byte store to the benchmarks. This is not public API. It exists for the `Benchmarks` package and may change without notice.
 ///
-/// The store's interface is `package`, which another package cannot call. What is measured loops here, so that a call of the store costs what
-/// it costs in the library, and the wrapper is paid once per batch.
+/// The store has `package` access, so another package cannot call it directly. The measured loops live here so that each store call costs
+/// the same as inside the library, and the wrapper's overhead is paid only once per batch.
 public final class StoreSubject: Sendable {
-    /// What gives way when the limit is reached.
+    /// The eviction policy that applies when the store reaches its limit.
     public enum Policy: String, Sendable, CaseIterable {
         case lru, tinyLFU
 
@@ -22,8 +22,8 @@ public final class StoreSubject: Sendable {
     private let cache: CacheIndex
     private let secret: HashSecret
 
-    /// A store that holds all slots, with one cache.
-    /// - Parameter limit: bytes that everything together may take.
+    /// Creates a store that has all slots and one cache.
+    /// - Parameter limit: The store's total memory limit in bytes.
     public init(limit: Int, policy: Policy = .lru, seed: UInt64 = 1) throws {
         store = try ByteStore(limit: limit, policy: policy.kind, shards: nil)
         cache = try store.register("bench")
@@ -33,16 +33,16 @@ public final class StoreSubject: Sendable {
         for index in 0..<Slot.count { if let slot = Slot(index: index) { store.adopt(slot) } }
     }
 
-    /// The hash of a key as everybody can compute it; the store's own needs its secret.
+    /// Returns the unseeded hash of a key, which anyone can compute. The store's own hash depends on a secret.
     public static func unseededHash(_ key: [UInt8]) -> UInt64 { key.withUnsafeBytes { publicHash($0) } }
 
     // MARK: Batches
 
-    /// Reads the keys with these numbers, one after the other.
+    /// Reads the keys with the given numbers in sequence.
     /// - Parameters:
-    ///   - keys: key bytes by number.
-    ///   - destination: takes the value each time.
-    /// - Returns: how many were not held.
+    ///   - keys: The bytes of each key, indexed by key number.
+    ///   - destination: The buffer into which each value is copied.
+    /// - Returns: The number of misses.
     public func copy(
         _ numbers: UnsafeBufferPointer<UInt32>, of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
         into destination: UnsafeMutableRawBufferPointer, milliseconds: UInt64
@@ -53,8 +53,8 @@ public final class StoreSubject: Sendable {
         return misses
     }
 
-    /// Writes the keys with these numbers, one after the other, explicitly and without time to live.
-    /// - Returns: how many could not be kept.
+    /// Writes the keys with the given numbers in sequence, as explicit writes without a TTL.
+    /// - Returns: The number of values that could not be stored.
     public func set(
         _ numbers: UnsafeBufferPointer<UInt32>, of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, value: UnsafeRawBufferPointer,
         milliseconds: UInt64
@@ -65,8 +65,8 @@ public final class StoreSubject: Sendable {
         return failures
     }
 
-    /// Reads the keys with these numbers, one after the other, and fills each that is not held, as a cache with a loader does.
-    /// - Returns: how many were held.
+    /// Reads the keys with the given numbers in sequence and stores a value on each miss, as a cache with a loader does.
+    /// - Returns: The number of hits.
     public func replay(_ numbers: [UInt64], valueBytes: Int, milliseconds: UInt64) -> Int {
         let now = Tick(milliseconds: milliseconds), value = [UInt8](repeating: 1, count: valueBytes)
         return withUnsafeTemporaryAllocation(byteCount: valueBytes, alignment: 16) { buffer in
@@ -87,13 +87,14 @@ public final class StoreSubject: Sendable {
 
     // MARK: Single operations
 
-    /// - Returns: whether the key is held.
+    /// Copies a key's value into `destination` and returns whether the key was found.
     public func copy(_ key: UnsafeRawBufferPointer, into destination: UnsafeMutableRawBufferPointer, milliseconds: UInt64) -> Bool {
         read(key, into: destination, now: Tick(milliseconds: milliseconds))
     }
 
-    /// - Parameter ttl: nil: for ever.
-    /// - Returns: whether the value was kept.
+    /// Writes one key.
+    /// - Parameter ttl: The time to live, or nil if the value should not expire.
+    /// - Returns: Whether the value was stored.
     @discardableResult
     public func set(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, ttl: Duration? = nil, milliseconds: UInt64) -> Bool {
         write(key, value, ttl: ttl, now: Tick(milliseconds: milliseconds), time: milliseconds << 16)
@@ -116,35 +117,35 @@ public final class StoreSubject: Sendable {
         }.0 == .stored
     }
 
-    // MARK: Upkeep
+    // MARK: Maintenance
 
-    /// Drops entries whose time is up.
+    /// Removes up to `entriesMax` expired entries.
     public func expire(entriesMax: Int, milliseconds: UInt64) -> Int {
         store.expire(now: Tick(milliseconds: milliseconds), entriesMax: entriesMax)
     }
 
-    /// Gives memory back.
-    /// - Returns: whether work is left.
+    /// Releases unused memory.
+    /// - Returns: Whether more work remains.
     public func sweep(bytesMax: Int, milliseconds: UInt64) -> Bool {
         store.sweep(now: Tick(milliseconds: milliseconds), bytesMax: bytesMax)
     }
 
-    /// Sets the limit and returns at once.
+    /// Changes the memory limit without waiting for the store to shrink.
     public func setLimit(_ bytes: Int) { store.setLimit(bytes) }
 
-    /// What the store says of itself.
+    /// The store's memory statistics.
     public struct Usage: Sendable {
-        /// Entries with a value.
+        /// The number of entries that have a value.
         public var entries: Int
-        /// Bytes counted against the limit.
+        /// The number of bytes that count against the limit.
         public var counted: Int
-        /// Bytes charged to the entries.
+        /// The number of bytes charged to the entries.
         public var charged: Int
-        /// Entries dropped for room.
+        /// The number of entries that have been evicted.
         public var evictions: Int
     }
 
-    /// What the store says of itself. O(shards).
+    /// The store's current statistics. This is O(shards).
     public var usage: Usage {
         let memory = store.memory
         return Usage(

@@ -1,6 +1,6 @@
 import ArgumentParser
 
-/// The command. One subcommand per question; each has a folder of its own and prints ``Measurement``s.
+/// The `peercache-bench` command. Each benchmark is a subcommand that has its own folder and prints ``Measurement``s.
 @main
 struct Bench: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -14,7 +14,7 @@ struct Bench: AsyncParsableCommand {
             CopiesCommand.self, EncryptionCommand.self, SizeCommand.self, MemoryCommand.self, ExpiryCommand.self, HitRatioCommand.self,
             GossipCommand.self,
             ReplicasCommand.self, MembersCommand.self, EverywhereCommand.self, DeployCommand.self, ScrapeCommand.self, ResultsCommand.self,
-            // Children of those.
+            // The remaining subcommands run as child processes of the benchmarks above.
             MemoryPartCommand.self, RpcPeerCommand.self, MemberCommand.self, EverywhereMemberCommand.self, DeployPeerCommand.self,
         ])
 

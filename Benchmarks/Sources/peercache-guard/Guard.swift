@@ -4,9 +4,10 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// Counts allocations of the hot paths and fails when one takes more than it did: counts do not depend on how busy the machine is.
+/// A regression check that counts the allocations on the hot paths and fails if one exceeds its budget. Unlike timings, allocation counts
+/// do not depend on how busy the machine is.
 ///
-/// Two peers live in this process, each on one event loop of its own; keys are read that the one or the other owns.
+/// It runs two peers in this process, each on its own event loop, and reads both local and remote keys.
 @main
 struct Guard: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -98,7 +99,7 @@ struct Guard: AsyncParsableCommand {
         peer.cache(name, key: Int.self, value: ByteBuffer.self, options: options)
     }
 
-    /// The fewest allocations per operation of some rounds: other threads of the process allocate now and then.
+    /// Returns the fewest allocations per operation over several rounds, because other threads in the process allocate occasionally.
     private static func least(_ body: () async throws -> Void) async throws -> Double {
         var least = Double.infinity
         for _ in 0..<rounds {

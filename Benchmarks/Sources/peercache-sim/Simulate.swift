@@ -3,7 +3,7 @@ import Foundation
 import PeerCacheBenchSupport
 import Synchronization
 
-/// Random histories on virtual time, checked against the contract.
+/// The `peercache-sim` command. It runs random histories in virtual time and checks them against the consistency guarantees.
 @main
 struct Simulate: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -27,9 +27,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Print what happens, on one thread.") var trace = false
     @Flag(help: "Print a hash of all that happened, to be compared with another process.") var hash = false
 
-    /// Seeds that another process runs again.
+    /// The number of seeds that a second process runs again to check determinism.
     private static let comparedMax: UInt64 = 50
-    /// With so many seeds, everything that is counted has to happen.
+    /// In a run with at least this many seeds, every counted event must occur at least once.
     private static let enough: UInt64 = 20_000
 
     private var total: UInt64 { nightly ?? count }
@@ -47,8 +47,8 @@ struct Simulate: ParsableCommand {
         var runs = 0
         var failures = 0
         var order: [String] = []
-        var counters: [String: Int] = [:]  // looked up, never iterated
-        /// Of the seeds that another process runs again, whatever their order.
+        var counters: [String: Int] = [:]  // Never iterated, so its order does not affect the output.
+        /// An order-independent hash of the runs that the second process repeats.
         var hash: UInt64 = 0
 
         mutating func add(_ counters: [(name: String, count: Int)]) {
@@ -128,7 +128,8 @@ struct Simulate: ParsableCommand {
         if !failures.isEmpty { throw ExitCode.failure }
     }
 
-    /// Of the first seeds: hash tables have another order there.
+    /// Runs the first seeds in a second process and returns their hash. Hash tables iterate in a different order there, which exposes
+    /// nondeterminism.
     private func hashOfAnotherProcess(runs: Int) throws -> String {
         let process = Process(), output = Pipe()
         process.executableURL = Bundle.main.executableURL

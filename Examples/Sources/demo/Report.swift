@@ -8,7 +8,7 @@ struct CheckResult: Encodable, Sendable {
     var passed: Bool
     /// A human-readable summary of the measurements, or the reason why the check could not run.
     var detail: String
-    /// The same measurements in machine-readable form. A name includes the unit, if there is one.
+    /// The measurements in machine-readable form. Each name includes its unit, if there is one.
     var figures: [String: Double]
 }
 

@@ -1,7 +1,8 @@
 internal import PeerCacheMembership
 internal import SharedSimulation
 
-/// Processes that are killed (kill -9), and what only looks like it.
+/// The `crash` table of the gossip benchmark. It measures how quickly killed processes (`kill -9`) are detected, and how often faults that
+/// only resemble a crash cause false positives.
 struct CrashEvidence {
     let options: GossipOptions
     private var sizes: [Int] { options.sizes.filter { $0 <= 128 } }
@@ -31,7 +32,7 @@ struct CrashEvidence {
         GossipLab(size, lossPercent: loss, GossipConfiguration(), seed: options.seed)
     }
 
-    // MARK: Dead
+    // MARK: Real crashes
 
     private func killed(_ size: Int, _ loss: UInt32) -> [GossipFigure] {
         let lab = lab(size, loss), crashes = max(2, size >= 1000 ? options.crashes / 10 : options.crashes)
@@ -74,9 +75,10 @@ struct CrashEvidence {
         ]
     }
 
-    // MARK: Alive
+    // MARK: Faults that resemble a crash
 
-    /// Does something to one peer after the other, so rarely that each has rested for 30 s, and counts verdicts.
+    /// Applies a fault to one peer after another and counts how often a live peer is declared dead. The faults are spaced so that each peer
+    /// has at least 30 s to recover.
     private func verdicts(
         _ lab: GossipLab, runs: Int, causes: [DeathCause] = [.crashed, .silent, .replaced], _ disturb: (Int, SimulatedCluster) -> Void
     ) -> Int {
@@ -128,7 +130,8 @@ struct CrashEvidence {
         return [GossipFigure("alive.\(size).inbound-refused", Double(wrong), "verdicts", bar: 0, basis: "\(runs) runs")]
     }
 
-    /// The proxy of one observer breaks its connections and refuses for a moment: nobody may be declared dead, by that observer least.
+    /// Simulates a peer whose sidecar proxy resets its connections and briefly refuses new ones. No peer may be declared dead, least of all
+    /// by the affected peer.
     private func ownSidecar(_ size: Int) -> [GossipFigure] {
         let runs = max(4, options.resets / 10)
         let wrong = verdicts(lab(size, 0), runs: runs) { seat, cluster in

@@ -1,13 +1,13 @@
 internal import SharedSimulation
 
-/// Failure detection against its bars, in the simulator.
+/// Measures failure detection in the simulator and compares each result with its target. The `gossip` command runs it.
 public enum GossipBars {
-    /// A part that depends on no other one.
+    /// An independent unit of work that can run in parallel with the others.
     typealias Cell = @Sendable () -> [GossipFigure]
 
-    /// Runs the tables and hands out the figures in order, each cell's as soon as it and those before it are done. The figures depend on
-    /// the options alone, but for those in real time.
-    /// - Parameter threads: cells that run at once.
+    /// Runs the selected tables and reports the results in order, each as soon as all earlier cells have finished. The results are
+    /// determined by the options alone, except for those measured in wall-clock time.
+    /// - Parameter threads: The number of cells that run concurrently.
     public static func run(_ options: GossipOptions, threads: Int = 1, _ report: (GossipFigure) -> Void) async {
         var cells: [Cell] = []
         for table in options.tables {
@@ -38,7 +38,7 @@ public enum GossipBars {
         }
     }
 
-    /// Fifty scenarios each.
+    /// Splits the random scenarios into cells of fifty.
     private static func randomCells(_ options: GossipOptions) -> [Cell] {
         let first = options.seed, last = first + UInt64(max(1, options.scenarios)) - 1
         return stride(from: first, through: last, by: 50).map { begin in

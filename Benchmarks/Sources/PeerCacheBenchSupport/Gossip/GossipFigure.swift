@@ -1,16 +1,16 @@
-/// One figure of failure detection beside its bar.
+/// One failure detection measurement together with its target.
 public struct GossipFigure: Sendable {
-    /// Dotted: table, members, loss, what is measured.
+    /// The dotted name of the measurement, which consists of the table, the cluster size, the loss rate and the measured quantity.
     public var metric: String
-    /// What was measured.
+    /// The measured value.
     public var value: Double
-    /// Of the value and the bar.
+    /// The unit of both the value and the target.
     public var unit: String
-    /// The most that is allowed; nil: there is no bar.
+    /// The highest acceptable value, or nil if there is no target.
     public var bar: Double?
-    /// How many crashes, runs or hours the value rests on, as text.
+    /// A description of the sample size, such as the number of crashes, runs or hours.
     public var basis: String
-    /// Whether the bar is met; nil: there is none.
+    /// Whether the value meets the target, or nil if there is no target.
     public var isMet: Bool? { bar.map { value <= $0 } }
 
     init(_ metric: String, _ value: Double, _ unit: String, bar: Double? = nil, basis: String) {
@@ -22,42 +22,43 @@ public struct GossipFigure: Sendable {
     }
 }
 
-/// How much of the tables is run.
+/// The options that select which tables of the gossip benchmark run, and with how many samples.
 public struct GossipOptions: Sendable {
-    /// A group of figures.
+    /// A group of related measurements.
     public enum Table: String, Sendable, CaseIterable {
-        /// Host or network gone.
+        /// Failures in which a host or its network disappears without closing connections.
         case silent
-        /// kill -9, and what only looks like it.
+        /// Killed processes (`kill -9`), and faults that only resemble a crash.
         case crash
-        /// Pauses, partitions, starts, leaving, size.
+        /// Pauses, partitions, startup, graceful leaves and large clusters.
         case other
-        /// Random faults, and whether what must never happen did.
+        /// Random faults, with a check for invariant violations.
         case random
     }
-    /// Tables to run.
+    /// The tables to run.
     public var tables = Table.allCases
-    /// Sizes of clusters; of each table only those that it has.
+    /// The cluster sizes. Each table uses only the sizes that it supports.
     public var sizes = [3, 16, 128]
-    /// Losses in percent.
+    /// The packet loss rates, in percent.
     public var losses: [UInt32] = [0, 5, 30]
-    /// Crashes per row; a twenty-fifth of them at 1,000 members.
+    /// The number of crashes per row. Clusters of 1,000 members use a tenth of this number.
     public var crashes = 300
-    /// Virtual hours without a failure: 1 is what the bars ask for, 100 h up to 16 members, 10 h at 128, 1 h at 1,000.
+    /// The scale factor for the simulated time without failures. The targets assume 1, which means 100 h for up to 16 members, 10 h for 128
+    /// members and 1 h for 1,000 members.
     public var hoursScale = 0.1
-    /// Live peers whose connections are reset, per row.
+    /// The number of times per row that the connections of a live peer are reset.
     public var resets = 1_000
-    /// Random scenarios of a minute or two each.
+    /// The number of random scenarios, each of which simulates one or two minutes.
     public var scenarios = 400
-    /// Also profile F, and links that lose messages.
+    /// Whether to also measure the fast gossip profile, and links that drop individual messages.
     public var compares = true
-    /// Of all rows.
+    /// The random seed for all rows.
     public var seed: UInt64 = 1
 
-    /// Everything, scaled for a closing note.
+    /// Creates options that run every table with the default sample sizes.
     public init() {}
 
-    /// Small clusters, few crashes: seconds.
+    /// Options with small clusters and few crashes, which finish in seconds.
     public static var quick: GossipOptions {
         var options = GossipOptions()
         options.sizes = [3, 16]
@@ -71,7 +72,7 @@ public struct GossipOptions: Sendable {
 }
 
 extension [Int64] {
-    /// In seconds; 0 when empty. `self` need not be sorted.
+    /// Returns a percentile of nanosecond durations in seconds, or 0 if the array is empty. The array does not need to be sorted.
     func seconds(atPercent percent: Int) -> Double {
         if isEmpty { return 0 }
         let sorted = sorted()

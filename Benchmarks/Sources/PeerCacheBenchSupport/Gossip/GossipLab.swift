@@ -2,15 +2,16 @@ internal import PeerCacheMembership
 internal import PeerCacheTestTools
 internal import SharedSimulation
 
-/// A cluster on the bench: settles, loses peers, and tells when who knew.
+/// A simulated cluster for the gossip benchmarks. It waits for the cluster to converge, injects failures, and records how long each peer
+/// takes to detect them. A seat is a simulated host on which one process runs at a time.
 final class GossipLab {
     static let second: Int64 = 1_000_000_000
     let cluster: SimulatedCluster
     let size: Int
     private var random: SeededRandom
-    private var lostAt: [Int: Int64] = [:]  // by number; looked up
+    private var lostAt: [Int: Int64] = [:]  // Keyed by process number. It is never iterated, so its order does not matter.
     private var known: [Int64] = []
-    private var isKnown: Set<Int> = []  // observer × 2^20 + subject; looked up
+    private var isKnown: Set<Int> = []  // Each element is observer × 2^20 + subject. It is never iterated.
 
     init(_ size: Int, lossPercent: UInt32, carriage: Carriage = .streams, _ configuration: GossipConfiguration, seed: UInt64) {
         var scenario = Scenario(peers: size)
@@ -26,7 +27,7 @@ final class GossipLab {
         cluster.start()
         cluster.advance(by: scenario.startSpread + Self.second)
         settle()
-        // Joining is over, the queues are empty.
+        // Run until joining has finished and the gossip queues have drained.
         cluster.advance(by: 30 * Self.second)
     }
 
@@ -39,7 +40,7 @@ final class GossipLab {
         }
     }
 
-    /// Waits until all views are equal. False: they were not after two minutes.
+    /// Runs until all membership views agree. Returns false if they still differ after two minutes.
     @discardableResult func settle() -> Bool {
         cluster.advance(upTo: 120 * Self.second, step: 200_000_000) { $0.agrees } != nil
     }
@@ -49,7 +50,8 @@ final class GossipLab {
     func duration(_ range: ClosedRange<Int64>) -> Int64 { random.duration(range) }
     func shuffledSeats() -> [Int] { (0..<size).shuffled(using: &random) }
 
-    /// How long each survivor that is not paused took to know of each of the lost; who did not within the limit counts as that.
+    /// Fails the processes on `seats` and returns the time that each unpaused survivor took to detect each failure. A failure that is not
+    /// detected in time counts as `limit`.
     func lose(_ seats: [Int], silently: Bool, limit: Int64 = 60_000_000_000) -> [Int64] {
         lostAt.removeAll()
         known.removeAll()
@@ -65,7 +67,7 @@ final class GossipLab {
         return known + [Int64](repeating: limit, count: max(0, expected - known.count))
     }
 
-    /// New processes on the seats, and everybody knows them.
+    /// Starts new processes on the seats and runs until all peers know about them.
     func refill(_ seats: [Int]) {
         for seat in seats { cluster.apply(.start(seat)) }
         cluster.advance(by: Self.second)
@@ -73,7 +75,7 @@ final class GossipLab {
         pause(2 * Self.second...6 * Self.second)
     }
 
-    /// Traffic and wrong verdicts of a time without failures.
+    /// Runs without failures. Returns the message bytes and wire bytes per peer and second, and the number of false positives.
     func quiet(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
         let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.wrongVerdicts.count
         cluster.advance(by: seconds * Self.second)
@@ -84,7 +86,7 @@ final class GossipLab {
         )
     }
 
-    /// The seats of those who watch the process on `seat`: the next 12 in id order.
+    /// Returns the seats of the peers that monitor the process on `seat`, which are the next 12 peers in ID order.
     func watchers(of seat: Int) -> [Int] {
         guard let number = cluster.process(on: seat) else { return [] }
         let id = cluster.id(number)
@@ -93,7 +95,7 @@ final class GossipLab {
         return later.prefix(12).map { cluster.seat($0) }
     }
 
-    /// Time until all views are equal, nobody missing; nil: not within `limit`.
+    /// Runs until all views agree and include every peer. Returns the time taken, or nil if that does not happen within `limit`.
     func secondsToAgree(limit: Int64, step: Int64 = 20_000_000) -> Double? {
         cluster.advance(upTo: limit, step: step) { $0.agrees }.map { Double($0) / 1e9 }
     }

@@ -1,7 +1,8 @@
 internal import PeerCacheMembership
 internal import SharedSimulation
 
-/// Joins, leaves and large clusters: profile P on streams without loss.
+/// The `other` table of the gossip benchmark, which covers pauses, partitions, joins, leaves and large clusters. It uses the standard
+/// gossip profile over lossless streams.
 struct OtherScenarios {
     let options: GossipOptions
     private let second = GossipLab.second
@@ -52,7 +53,8 @@ struct OtherScenarios {
         return [GossipFigure("other.\(size).\(label)-\(minutes)min.healed", healed, "s", bar: bar, basis: "1 partition")]
     }
 
-    /// Every seat gets a new process: at its address, at its neighbour's, or after a process of another cluster had the address for a while.
+    /// Replaces every process in turn. The replacement starts after a quick restart, after a graceful leave, or after a process from
+    /// another cluster has used the address for a while.
     private func rollingRestart() -> [GossipFigure] {
         let lab = lab(16), cluster = lab.cluster
         var seen = 0.0, ghosts = 0, replaced: [Int] = []

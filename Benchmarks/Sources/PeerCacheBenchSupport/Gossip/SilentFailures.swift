@@ -1,7 +1,8 @@
 internal import PeerCacheMembership
 internal import SharedSimulation
 
-/// The host or the network of a peer is gone.
+/// The `silent` table of the gossip benchmark. It measures detection time, false positives and traffic when a peer's host or network
+/// disappears.
 struct SilentFailures {
     let options: GossipOptions
 
@@ -30,7 +31,7 @@ struct SilentFailures {
         Self.bars.filter { options.sizes.contains($0.size) && options.losses.contains($0.loss) }.map { bar in { figures(bar) } }
     }
 
-    /// What one run tells.
+    /// The measurements of one run.
     private struct Seen {
         var p50: Double, p99: Double, wrongPerHour: Double, bytes: Double, wire: Double
         var crashes: Int

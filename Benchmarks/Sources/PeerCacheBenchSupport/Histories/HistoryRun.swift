@@ -1,38 +1,43 @@
 internal import SharedSimulation
 
-/// One simulated history of a cache: short ones of strict caches, which must be linearizable, and deploys of fast caches. See
-/// `SimulatedQuorum` and `SimulatedReplicas`.
+/// Runs and checks one simulated history for `peercache-sim`. It is either a short history of a strict cache, which must be linearizable,
+/// or a deploy of a primary-backup cache. See `SimulatedQuorum` and `SimulatedReplicas`.
 public struct HistoryRun: Sendable {
-    /// Names of all profiles; `long` is a deploy of 2,000 operations, `counters` one with keys that are incremented, `loads` one with tags,
-    /// expired values, failing loaders and those of callers, in `pauses` peers stand still for a while, and in `surge` several peers come and go at
-    /// once, which have several caches. In `sessions`, values without a data source have to survive every kind of fault, and `full` adds
-    /// memory pressure to that.
+    /// The names of all profiles. Besides the strict profiles and `fast`, there are these:
+    ///
+    /// - `long` is a deploy with 2,000 operations.
+    /// - `counters` is a deploy in which keys are incremented.
+    /// - `loads` is a deploy with tags, expired values, failing loaders and caller-supplied loaders.
+    /// - `pauses` suspends peers for a while.
+    /// - `surge` has several peers, each with several caches, join and leave at once.
+    /// - `sessions` requires values without a data source to survive every kind of fault.
+    /// - `full` adds memory pressure to `sessions`.
     public static var profiles: [String] { strict + ["fast", "long", "counters", "loads", "pauses", "surge", "sessions", "full"] }
-    /// Names of the mistakes that histories can make, to see that they are found.
+    /// The names of the deliberate bugs that can be injected to verify that the checks detect them.
     public static var mutants: [String] {
         QuorumScenario.Mutant.allCases.map(\.rawValue) + SimulatedReplicas.Mutant.allCases.map(\.rawValue)
     }
 
-    /// What was read or left that must not be; nil: nothing.
+    /// A description of the invalid read or final state, or nil if the history is correct.
     public let problem: String?
-    /// Of all that happened.
+    /// A hash of all events, which is used to check that runs are deterministic.
     public let hash: UInt64
-    /// How often what happened; the names are the same for all strict profiles, and for the others.
+    /// The number of events of each kind. All strict profiles share one set of names, and all other profiles share another.
     public let counters: [(name: String, count: Int)]
 
     private static var strict: [String] { QuorumScenario.Profile.allCases.map(\.rawValue) }
 
-    /// What several runs share. Safe to use from several threads.
+    /// The state that runs share. It is safe to use from multiple threads.
     public struct Shared: Sendable {
         let placements: PlacementCache
 
-        /// Nothing is known yet.
+        /// Creates an empty placement cache.
         public init() throws { placements = try PlacementCache() }
     }
 
-    /// The profile of a seed when none is named: the strict ones in turn, and now and then one of the others, which take 200 times as long.
+    /// Returns the default profile for a seed. Most seeds cycle through the strict profiles, because the others take 200 times as long.
     public static func profile(of seed: UInt64) -> String {
-        // Primes: what a scenario takes from the seed stays free. Surges take seconds each.
+        // The moduli are primes, so they do not bias the choices that a scenario derives from its seed. A surge takes seconds to run.
         if seed % 787 == 0 { return "surge" }
         if seed % 499 == 0 { return "full" }
         if seed % 181 == 0 { return "sessions" }
@@ -43,9 +48,10 @@ public struct HistoryRun: Sendable {
         return seed % 199 == 0 ? "long" : strict[Int(seed % UInt64(strict.count))]
     }
 
+    /// Runs the history for a seed.
     /// - Parameters:
-    ///   - profile: one of ``profiles``; others are run as `mixed`.
-    ///   - mutant: One of ``mutants``. Those of primary-backup caches choose their own profile.
+    ///   - profile: One of ``profiles``. An unknown name is treated like `long`.
+    ///   - mutant: One of ``mutants``. The mutants for primary-backup caches choose their own profile.
     public init(seed: UInt64, profile: String, mutant: String? = nil, shared: Shared, trace: ((String) -> Void)? = nil) throws {
         let replicaMutant = mutant.flatMap { SimulatedReplicas.Mutant(rawValue: $0) }
         if replicaMutant != nil || !Self.strict.contains(profile) {
@@ -57,7 +63,8 @@ public struct HistoryRun: Sendable {
             if profile == "full" { scenario = .init(full: seed) }
             if profile == "fast" {
                 (scenario.operations, scenario.changesEvery) = (300, 50..<400)
-                // An owner that loses its sources in one division after another forgets what it took in meanwhile.
+                // Disable partitions, because an owner that loses its sources in successive partitions discards the writes that it accepted
+                // in between.
                 scenario.splits = false
             }
             var simulation = try SimulatedReplicas(replicaMutant?.scenario(seed: seed) ?? scenario)

@@ -1,29 +1,30 @@
 internal import SharedSimulation
 
-/// One simulated deploy: joins, leaves and, for some seeds, crashes while keys are written and read. See `SimulatedReplicas`.
+/// The result of one simulated deploy, for the `replicas` command. Peers join, leave and, for some seeds, crash while keys are written and
+/// read. See `SimulatedReplicas`.
 public struct ReplicaRun: Sendable {
-    /// Repeats it.
+    /// The seed that reproduces this run.
     public let seed: UInt64
-    /// What was read or left that must not be; nil: nothing.
+    /// A description of the invalid read or final state, or nil if the run was correct.
     public let problem: String?
-    /// Reads answered by what was held.
+    /// The number of reads that found a cached value.
     public let hits: Int
-    /// Loader calls.
+    /// The number of loader calls.
     public let loads: Int
-    /// Slots that were fetched early for a waiting request.
+    /// The number of reads that were forwarded to the source of a takeover and served from there.
     public let warmHits: Int
-    /// Peers that came.
+    /// The number of peers that joined.
     public let joins: Int
-    /// Peers that went gracefully.
+    /// The number of peers that left gracefully.
     public let leaves: Int
-    /// Peers that went at once.
+    /// The number of peers that crashed.
     public let crashes: Int
-    /// Pages fetched.
+    /// The number of transfer batches that were fetched.
     public let pages: Int
-    /// Buckets repaired.
+    /// The number of buckets that were repaired.
     public let repairs: Int
 
-    /// Runs the scenario of a seed. About a quarter of a second in a release build.
+    /// Runs the scenario for a seed. This takes about a quarter of a second in a release build.
     public init(seed: UInt64) throws {
         var simulation = try SimulatedReplicas(.init(mixed: seed))
         try simulation.run()

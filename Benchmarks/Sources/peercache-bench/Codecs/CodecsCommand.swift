@@ -3,7 +3,7 @@ import Foundation
 import NIOCore
 import PeerCache
 
-/// Bytes and time of each codec for three typical values.
+/// Measures each codec's encoded size and speed for three typical values.
 struct CodecsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "codecs",

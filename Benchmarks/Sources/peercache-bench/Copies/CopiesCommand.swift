@@ -2,7 +2,7 @@ import ArgumentParser
 import NIOCore
 import PeerCache
 
-/// A number of copies, and how many holders a write waits for.
+/// A replication setting to benchmark, which consists of the number of replicas and how many of them must acknowledge a write.
 struct CopiesVariant {
     var copies: Int
     var ackedBy: Int
@@ -16,7 +16,7 @@ struct CopiesVariant {
     }
 }
 
-/// What replication costs a write.
+/// Measures the cost of replication for writes.
 struct CopiesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "copies",

@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// Loader calls of all processes, by second.
+/// Counts the loader calls of all processes in each second.
 final class LoadLog: Sendable {
     private let seconds = Mutex<[UInt64: Int]>([:])
 
@@ -12,7 +12,7 @@ final class LoadLog: Sendable {
     func count(_ second: UInt64) -> Int { seconds.withLock { $0[second] ?? 0 } }
 }
 
-/// A process of ``DeployCommand`` and what it said last.
+/// A child process of ``DeployCommand`` and the state that it last reported.
 final class DeployChild {
     private struct State {
         var isReady = false
@@ -49,7 +49,7 @@ final class DeployChild {
 
     func isReady(members: Int) -> Bool { shared.state.withLock { $0.isReady && $0.members == members } }
 
-    /// As Kubernetes does it. Returns when the process has ended.
+    /// Sends SIGTERM, as Kubernetes does, and waits for the process to exit.
     func terminate() {
         kill(process.processIdentifier, SIGTERM)
         process.waitForExit()

@@ -3,7 +3,7 @@ import Foundation
 import PeerCache
 import Synchronization
 
-/// What a deploy, a crash and a new instance cost the users of a running cluster.
+/// Measures how a deploy, a crash or a new instance affects the clients of a running cluster.
 struct DeployCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "deploy",

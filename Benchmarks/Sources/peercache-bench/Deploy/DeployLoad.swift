@@ -2,19 +2,21 @@ import Foundation
 import PeerCache
 import Synchronization
 
-/// Reads random keys at a steady rate and keeps what each second brought.
-final class DeployLoad: @unchecked Sendable {  // unchecked: recorders are touched under the lock only, and read when the load has ended
+/// The load generator of ``DeployCommand``. It reads random keys at a constant rate and records the results of each second.
+///
+/// `@unchecked Sendable` is safe because the recorders are written only under the lock and read only after the load has ended.
+final class DeployLoad: @unchecked Sendable {
     private struct State {
         var isOver = false
         var failures = 0
         var markedAt: UInt64 = .max
-        var reads: [UInt64: Int] = [:]  // by second
+        var reads: [UInt64: Int] = [:]  // The number of reads started in each second.
     }
     private let cache: Cache<Int, String>
     private let keys: Int
     private let rate: Int
     private let state = Mutex(State())
-    /// Since ``mark()``, and of the second after it.
+    /// The latencies since ``mark()``. `firstSecond` covers only the first second after that call.
     let recorder = LatencyRecorder()
     let firstSecond = LatencyRecorder()
 
@@ -28,7 +30,7 @@ final class DeployLoad: @unchecked Sendable {  // unchecked: recorders are touch
 
     var failures: Int { state.withLock { $0.failures } }
 
-    /// Loader calls per read in the worst second since ``mark()``.
+    /// Returns the highest ratio of loader calls to reads in any second since ``mark()``.
     func worst(_ log: LoadLog) -> Double {
         state.withLock { state in
             state.reads.filter { $0.key >= state.markedAt / 1_000_000_000 && $0.value > rate / 4 }
@@ -36,7 +38,7 @@ final class DeployLoad: @unchecked Sendable {  // unchecked: recorders are touch
         }
     }
 
-    /// Reads start when they are due, however long others take.
+    /// Runs an open-loop load, in which each read starts on schedule regardless of how long earlier reads take.
     func run() async {
         await withDiscardingTaskGroup { group in
             let began = Clock.nanoseconds

@@ -5,7 +5,7 @@ import PeerCache
 import ServiceLifecycle
 import UnixSignals
 
-/// One of the processes of ``DeployCommand``: serves a cache whose loader counts its calls, and leaves gracefully on SIGTERM.
+/// The child process of ``DeployCommand``. It serves a cache, reports the number of loader calls, and leaves gracefully on SIGTERM.
 struct DeployPeerCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "deploy-peer", shouldDisplay: false)
 
@@ -47,7 +47,7 @@ struct DeployPeerCommand: AsyncParsableCommand {
     }
 }
 
-/// What all processes of ``DeployCommand`` have in common.
+/// The settings that all processes of ``DeployCommand`` share.
 struct DeployCluster: ParsableArguments {
     @Option(help: "The memory of each process, in MiB.") var memory = 128
     @Option(help: "The size of a value, in bytes.") var valueBytes = 100
@@ -72,7 +72,8 @@ struct DeployCluster: ParsableArguments {
         return configuration
     }
 
-    /// No near copies: every read shows what the cluster holds. A load takes as long as a query.
+    /// Registers the benchmark's cache. The near cache is disabled so that every read tests the cluster, and each load takes as long as a
+    /// database query.
     func cache(of peer: CachePeer, loaded: @escaping @Sendable () -> Void = {}) -> Cache<Int, String> {
         peer.cache("deploy", key: Int.self, value: String.self, options: CacheOptions(copies: 2, nearFor: .zero)) { key in
             loaded()

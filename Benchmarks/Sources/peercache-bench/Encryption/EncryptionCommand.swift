@@ -1,7 +1,7 @@
 import ArgumentParser
 import NIOCore
 
-/// What it costs that nobody can read along.
+/// Measures the overhead of encrypting the traffic between peers.
 struct EncryptionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "encryption",
@@ -48,7 +48,7 @@ struct EncryptionCommand: AsyncParsableCommand {
             Report.progress("encryption, \(bytes) bytes: round \(round) of \(rounds)")
             for callers in try positiveNumbers(callers, "--callers") {
                 for operation in [RpcLoad.Operation.get, .set] {
-                    // Who goes first changes, as the second finds warmer cores.
+                    // Alternate the order, because the second run benefits from warmer cores.
                     let order = round.isMultiple(of: 2) ? [0, 1] : [1, 0]
                     var results: [Int: LoadResult] = [:]
                     for index in order { results[index] = try await loads[index].run(operation, callers: callers, round: round) }

@@ -3,7 +3,7 @@ import Foundation
 import PeerCache
 import Synchronization
 
-/// Values that every instance has: reading a field, and the time until all have a new one.
+/// Measures how long it takes to read a field of an `Everywhere` value, and how long a reload takes to reach all instances.
 struct EverywhereCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "everywhere",

@@ -4,11 +4,11 @@ import Logging
 import PeerCache
 import Synchronization
 
-/// A peer with the values of ``EverywhereCommand``.
+/// A peer that registers the values that ``EverywhereCommand`` measures.
 struct EverywhereMember {
     struct Source<Value: Codable & Sendable> {
         let value: Everywhere<Value>
-        /// What the loader brings.
+        /// The value that the loader returns next.
         let next: Next<Value>
     }
     final class Next<Value: Sendable>: Sendable {
@@ -21,7 +21,7 @@ struct EverywhereMember {
     let text: Source<Text>, records: Source<Records>
     private let running: Task<Void, any Error>
 
-    /// Returns when the peer is ready.
+    /// Starts the peer and waits until it is ready.
     init(seed: String?) async throws {
         var configuration = CachePeerConfiguration(cluster: "bench")
         configuration.bind = .init(host: "127.0.0.1", port: 0)
@@ -45,7 +45,7 @@ struct EverywhereMember {
     }
 }
 
-/// One of the other processes.
+/// The child process of ``EverywhereCommand``, which runs one additional member.
 struct EverywhereMemberCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "everywhere-member", shouldDisplay: false)
 
@@ -71,7 +71,7 @@ struct Text: Codable, Sendable {
     init(_ size: Int) { text = String(repeating: "x", count: size) }
 }
 
-/// Some hundred bytes each.
+/// A structured value that consists of records of about a hundred bytes each.
 struct Records: Codable, Sendable {
     struct Record: Codable, Sendable { var id: Int, name: String, price: Double, isSold: Bool, tags: [String] }
     var records: [Record]

@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import PeerCacheBenchSupport
 
-/// Many entries whose time is up within one second.
+/// Measures read latency while a large number of entries expire within one second.
 struct ExpiryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "expiry",
@@ -38,7 +38,7 @@ struct ExpiryCommand: AsyncParsableCommand {
         for round in 1...rounds {
             for policy in try StoreSubject.Policy.list(policies) {
                 Report.progress("expiry, \(policy.rawValue): round \(round) of \(rounds)")
-                // Once, as a repetition takes long; the report tells how disturbed it was.
+                // A round takes too long to retry. Instead, the report shows how much other processes interfered.
                 let seen = try await quiet.measure(attempts: 1) { try await self.round(policy, workload, keys) }
                 let name = "expiry.\(policy.rawValue)"
                 for (percentile, label) in [(50.0, "p50"), (99.0, "p99"), (99.9, "p99.9"), (99.99, "p99.99"), (100.0, "max")] {
@@ -55,7 +55,7 @@ struct ExpiryCommand: AsyncParsableCommand {
     private struct Seen {
         var before: LatencyRecorder
         var due: LatencyRecorder
-        /// From the last entry due until all were dropped.
+        /// The time from the last expiry until all entries had been removed.
         var seconds: Double
     }
 

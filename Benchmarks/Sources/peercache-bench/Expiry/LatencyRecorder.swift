@@ -3,9 +3,10 @@ import Histogram
 import PeerCacheBenchSupport
 import Synchronization
 
-/// Latencies of one thread. `@unchecked Sendable` is safe: one thread records, and others look after it has ended.
+/// A latency histogram for one thread. `@unchecked Sendable` is safe because only that thread records, and others read only after it has
+/// finished.
 final class LatencyRecorder: @unchecked Sendable {
-    /// Nanoseconds up to a minute in steps of 1 %.
+    /// The latencies in nanoseconds, up to one minute, with a precision of 1 %.
     private var histogram = Histogram<UInt64>(highestTrackableValue: 60_000_000_000, numberOfSignificantValueDigits: .two)
 
     func record(_ nanoseconds: UInt64) { histogram.record(nanoseconds) }
@@ -13,11 +14,11 @@ final class LatencyRecorder: @unchecked Sendable {
     func microseconds(_ percentile: Double) -> Double { Double(histogram.valueAtPercentile(percentile)) / 1000 }
 }
 
-/// Drops what is due, ten times a second, and notes when the store became empty.
+/// A background thread that removes expired entries ten times per second and records when the store becomes empty.
 final class UpkeepThread: Sendable {
     private let empty = Mutex<UInt64?>(nil)
 
-    /// Milliseconds since 1970; nil: not yet.
+    /// The time at which the store became empty, in milliseconds since 1970, or nil if it is not empty yet.
     var emptyAt: UInt64? { empty.withLock { $0 } }
 
     init(_ store: StoreSubject, dropsMax: Int, isOver: StopSign) {
@@ -33,9 +34,10 @@ final class UpkeepThread: Sendable {
 }
 
 extension Clock {
-    /// Milliseconds since 1970 at which ``nanoseconds`` were 0: a second clock would double what a reading costs.
+    /// The time at which ``nanoseconds`` was 0, in milliseconds since 1970. It avoids reading a second clock, which would double the cost
+    /// of timing an operation.
     private static let origin = milliseconds - nanoseconds / 1_000_000
 
-    /// Since 1970, from a reading of ``nanoseconds``.
+    /// Converts a reading of ``nanoseconds`` to milliseconds since 1970.
     static func cachedMilliseconds(_ nanoseconds: UInt64) -> UInt64 { origin + nanoseconds / 1_000_000 }
 }

@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import PeerCacheBenchSupport
 
-/// Failure detection in the simulator, each figure beside its bar.
+/// Measures failure detection in the simulator and prints each result next to its target.
 struct GossipCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "gossip",
@@ -54,7 +54,7 @@ struct GossipCommand: AsyncParsableCommand {
         }
     }
 
-    /// At once, also into a file: a full run takes minutes.
+    /// Writes a line without buffering, even to a file, because a full run takes minutes.
     private func write(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 
     private struct Line: Encodable {

@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import PeerCache
 
-/// A cluster in one process under load: what to expect of a configuration on this machine.
+/// Runs an in-process cluster under load to show how a configuration performs on this machine.
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster",

@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import NIOCore
 
-/// Options of the commands that put a load of gets and sets on a cluster.
+/// The options of the commands that run a mix of gets and sets against a cluster.
 struct HarnessOptions: ParsableArguments {
     @Flag(help: "Print one JSON object per figure and line.") var json = false
     @Option(help: "Concurrent callers, spread over the peers that call.") var callers = 50
@@ -34,14 +34,15 @@ struct HarnessOptions: ParsableArguments {
 
     var value: ByteBuffer { ByteBuffer(bytes: Workload.value(bytes: valueSize)) }
 
-    /// Megabytes that a peer needs to hold `copies` of the keys on `peers` peers without evicting, with room for uneven shares; never more
-    /// than all of them may take of half the machine's memory.
+    /// Returns the megabytes that each peer needs to store its share of the keys without evictions, with headroom for uneven shares. The
+    /// result is capped so that all peers together use at most half of the machine's memory.
     func memoryMegabytes(peers: Int, copies: Int) -> Int {
         let share = min(copies, peers) * keys / peers * 2, half = Int(ProcessInfo.processInfo.physicalMemory) >> 21
         return min(max(buffersMegabytes, (share * (valueSize + 200)) >> 20), max(64, half / peers))
     }
 
-    /// Megabytes of which a sixteenth, what a connection may hold each way, has room for a value of each caller.
+    /// The megabytes that a peer needs so that a connection can buffer one value per caller. A connection may use a sixteenth of the memory
+    /// in each direction.
     var buffersMegabytes: Int { max(64, 16 * min(callers, 64) * valueSize >> 20) }
 
     func load(_ caches: [MixedLoad.Cache]) throws -> MixedLoad {

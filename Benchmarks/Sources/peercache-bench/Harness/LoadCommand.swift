@@ -3,7 +3,7 @@ import Foundation
 import NIOPosix
 import PeerCache
 
-/// The load of ``ClusterCommand`` on a cluster that runs elsewhere.
+/// Runs the same load as ``ClusterCommand``, but against an external cluster.
 struct LoadCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "load",
@@ -22,7 +22,7 @@ struct LoadCommand: AsyncParsableCommand {
     @Flag(help: "Do not set the keys first.") var noFill = false
     @OptionGroup var options: HarnessOptions
 
-    /// How long a first answer may take.
+    /// The time to wait for the cluster's first response.
     private static let patienceSeconds = 10
 
     func validate() throws {
@@ -64,8 +64,8 @@ struct LoadCommand: AsyncParsableCommand {
                 "no peer of cluster \"\(cluster)\" answered at \(target.joined(separator: ", ")) within \(Self.patienceSeconds) s: "
                     + "are the address, --cluster and the secret right?")
         }
-        try await Task.sleep(for: .seconds(1))  // until all peers are known
-        // A get of a cache that the peers do not have finds nothing; a set says so.
+        try await Task.sleep(for: .seconds(1))  // Allow time to discover all peers.
+        // Use a set to check that the peers have registered the cache, because a get would only report a miss.
         if options.readRatio < 1 || !noFill {
             do { try await observer.cache.set(Workload.key(0), options.value) } catch let error as PeerCacheError
                 where error.code == .incompatibleCache

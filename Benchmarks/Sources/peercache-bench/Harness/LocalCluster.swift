@@ -4,14 +4,14 @@ import NIOPosix
 import PeerCache
 import Synchronization
 
-/// Peers in this process, on 127.0.0.1 and ports that the kernel chose.
+/// A cluster of peers in this process, which listen on ephemeral ports of 127.0.0.1.
 final class LocalCluster {
     let peers: [BenchPeer]
     let loaderCalls: LoaderCalls
     private let running: [Task<Void, any Error>]
     private let group: MultiThreadedEventLoopGroup
 
-    /// Calls of the loader on all peers.
+    /// Counts the loader calls on all peers.
     final class LoaderCalls: Sendable {
         private let count = Atomic<Int>(0)
 
@@ -19,7 +19,7 @@ final class LocalCluster {
         var total: Int { count.load(ordering: .relaxed) }
     }
 
-    /// Returns when all peers are one cluster and each is ready.
+    /// Starts the peers and waits until they have formed one cluster and are all ready.
     init(peers count: Int, loops: Int, _ settings: BenchPeer.Settings, loader: BenchPeer.Loader? = nil) async throws {
         let calls = LoaderCalls(), group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
         let counted: BenchPeer.Loader? = loader.map { loader in
@@ -55,7 +55,7 @@ final class LocalCluster {
     }
 }
 
-/// Waits for at most a minute.
+/// Polls until the condition is true, and throws if that takes longer than `seconds`.
 func waitUntil(_ what: String, seconds: Int = 60, _ condition: () async throws -> Bool) async throws {
     let end = Clock.nanoseconds + UInt64(seconds) * 1_000_000_000
     while try await !condition() {

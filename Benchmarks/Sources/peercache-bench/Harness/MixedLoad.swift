@@ -3,29 +3,29 @@ import NIOCore
 import PeerCache
 import Synchronization
 
-/// Callers that get and set by chance for a time.
+/// A load generator whose concurrent callers issue a random mix of gets and sets for a fixed time.
 struct MixedLoad: Sendable {
     typealias Cache = PeerCache.Cache<String, ByteBuffer>
 
     struct Result {
         var gets: LoadResult?
         var sets: LoadResult?
-        /// Gets that found nothing, and operations that threw.
+        /// The number of gets that missed, and the number of operations that threw an error.
         var absent = 0, failed = 0
-        /// What the first of those that threw threw.
+        /// The description of the first error.
         var failure: String?
     }
 
-    /// Callers take turns at them.
+    /// The caches to call. They are assigned to the callers in round-robin order.
     let caches: [Cache]
     let keys: [String]
-    /// Numbers of keys in the order of the calls; each caller begins elsewhere.
+    /// The key numbers in request order. Each caller starts at a different position.
     let sequence: [UInt32]
     let readRatio: Double
     let value: ByteBuffer
     let seed: UInt64
 
-    /// - Parameter says: prints a line each second.
+    /// - Parameter says: Whether to print a progress line every second.
     func run(callers: Int, seconds: Double, says: Bool) async -> Result {
         let begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
         let tallies = (0..<callers).map { _ in Tally() }
@@ -50,13 +50,13 @@ struct MixedLoad: Sendable {
         return result
     }
 
-    /// What a caller has done so far. Its own: only the progress line reads it meanwhile.
+    /// The counters of one caller. During the run, the only other reader is the progress task.
     private final class Tally: Sendable {
         let gets = Atomic<Int>(0), sets = Atomic<Int>(0), absent = Atomic<Int>(0), failed = Atomic<Int>(0)
         let failure = Mutex<String?>(nil)
     }
 
-    /// One clock reading per operation: its end is the next one's start.
+    /// Runs one caller. It reads the clock only once per operation, because the end of one operation is the start of the next.
     private func call(_ caller: Int, _ tally: Tally, until end: UInt64) async -> (gets: Latencies, sets: Latencies) {
         let cache = caches[caller % caches.count]
         var random = SplitMix(state: seed &+ UInt64(caller) &* 0x9E37_79B9)
@@ -80,7 +80,7 @@ struct MixedLoad: Sendable {
             } catch {
                 tally.failed.add(1, ordering: .relaxed)
                 tally.failure.withLock { $0 = $0 ?? "\(error)" }
-                try? await Task.sleep(for: .milliseconds(1))  // a failure may cost nothing
+                try? await Task.sleep(for: .milliseconds(1))  // Avoid spinning if operations fail immediately.
                 before = Clock.nanoseconds
             }
         }

@@ -1,6 +1,6 @@
 import PeerCache
 
-/// Where reads were answered, over all peers that called.
+/// A snapshot of how many reads each source has served, summed over the calling peers.
 struct ReadShares {
     private var near: UInt64 = 0, own: UInt64 = 0, peer: UInt64 = 0, absent: UInt64 = 0
 
@@ -14,7 +14,7 @@ struct ReadShares {
         }
     }
 
-    /// Per cent of the reads since `before`.
+    /// Adds each source's percentage of the reads since `before` to the measurements.
     func add(since before: ReadShares, _ name: String, into measurements: inout Measurements) {
         let parts: [(String, UInt64)] = [
             ("near", near - before.near), ("ownStore", own - before.own), ("peer", peer - before.peer),
@@ -27,7 +27,7 @@ struct ReadShares {
 }
 
 extension Measurements {
-    /// One run of callers.
+    /// Adds the throughput, latencies and failure counts of one load run.
     mutating func add(_ name: String, _ result: MixedLoad.Result) {
         for (operation, figures) in [("get", result.gets), ("set", result.sets)] {
             guard let figures else { continue }

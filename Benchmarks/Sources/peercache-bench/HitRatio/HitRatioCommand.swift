@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import PeerCacheBenchSupport
 
-/// Hit ratios of the eviction policies on recorded traces, and what they cost in the store.
+/// Measures the hit ratios of the eviction policies on recorded traces, and each policy's CPU cost in the store.
 struct HitRatioCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hit-ratio",
@@ -50,7 +50,7 @@ struct HitRatioCommand: ParsableCommand {
     }
 
     private func hits(_ policy: PolicySimulation.Policy, _ trace: Trace, _ capacity: Int, isInBytes: Bool, seed: UInt64) -> Double {
-        // How many entries there will be is known when the capacity is a number of them.
+        // The number of entries is known in advance only if the capacity is measured in entries.
         let simulation = PolicySimulation(policy, capacity: capacity, entriesExpected: isInBytes ? 0 : capacity, seed: seed)
         let hits = trace.requests.count { simulation.request(id: $0.id, size: isInBytes ? $0.size : 1) }
         return 100 * Double(hits) / Double(max(1, trace.requests.count))

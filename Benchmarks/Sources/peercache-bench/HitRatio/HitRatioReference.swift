@@ -1,4 +1,5 @@
-/// What there is to reach: the highest hit ratio, in percent of requests, of prototypes of LRU, S3-FIFO and a W-TinyLFU of three LRU lists.
+/// The target hit ratios, in percent of requests. Each is the best result among prototypes of LRU, S3-FIFO and a W-TinyLFU with three LRU
+/// lists.
 enum HitRatioReference {
     static let rows: [(trace: String, cells: [(capacity: Int, best: Double)])] = [
         ("oltp", [(250, 24.59), (500, 32.65), (1000, 40.81), (2000, 46.97), (5000, 55.86)]),

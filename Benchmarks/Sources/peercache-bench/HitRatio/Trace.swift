@@ -1,7 +1,7 @@
 import Foundation
 
-/// A recorded sequence of requests: `NAME.bin.zst`, in it little-endian `count: UInt32, unique: UInt32`, then `count` times
-/// `id: UInt32, size: UInt32`.
+/// A recorded sequence of requests, read from `NAME.bin.zst`. The file contains the little-endian header `count: UInt32, unique: UInt32`,
+/// followed by `count` records of `id: UInt32, size: UInt32`.
 struct Trace {
     struct Failure: Error, CustomStringConvertible { var description: String }
 
@@ -11,8 +11,8 @@ struct Trace {
     }
     let requests: [Request]
 
-    /// Unpacks with the `zstd` command.
-    /// - Throws: when the file or the command is missing, or the content is not of the format.
+    /// Decompresses the file with the `zstd` command and parses it.
+    /// - Throws: An error if the file or the command is missing, or if the content is malformed.
     init(_ file: URL) throws {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: "/usr/bin/env")

@@ -2,7 +2,7 @@ import ArgumentParser
 import NIOCore
 import PeerCache
 
-/// Many keys of one other peer in one call, next to MGET.
+/// Compares `getMany` for keys that one remote peer owns with `MGET` in Redis.
 struct ManyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "many",

@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// One member in a process of its own, ours or another system's, that prints who comes and goes.
+/// A child process that runs one member of a PeerCache or memberlist cluster and prints its membership events.
 final class MemberChild {
     private struct Line: Decodable, Sendable {
         var time: Double
@@ -13,13 +13,13 @@ final class MemberChild {
         let all = Mutex<[Line]>([])
     }
 
-    /// As the others call it.
+    /// The name by which the other members identify this one.
     let name: String
     let address: String
     private let process: ChildProcess
     private let lines = Lines()
 
-    /// Waits until the process listens.
+    /// Waits until the process is listening.
     init(_ process: ChildProcess) throws {
         self.process = process
         var listens: Line?
@@ -39,13 +39,13 @@ final class MemberChild {
         try MemberChild(ChildProcess.another(["member"] + seeds.flatMap { ["--seed", $0] }))
     }
 
-    /// How many of these have joined.
+    /// Returns how many of the other `children` this member has seen join.
     func known(_ children: [MemberChild]) -> Int {
         let names = Set(children.map(\.name)).subtracting([name])
         return lines.all.withLock { lines in Set(lines.filter { $0.kind == "joined" && names.contains($0.peer) }.map(\.peer)).count }
     }
 
-    /// Seconds since 1970.
+    /// Returns the time at which this member reported `peer` dead, in seconds since 1970, or nil if it has not.
     func timeOfDeath(of peer: String) -> Double? {
         lines.all.withLock { lines in lines.first { $0.kind == "dead" && $0.peer == peer }?.time }
     }

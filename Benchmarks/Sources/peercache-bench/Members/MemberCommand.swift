@@ -3,7 +3,7 @@ import Foundation
 import Logging
 import PeerCache
 
-/// One of the processes of ``MembersCommand``: runs a peer and prints what happens to the membership.
+/// The child process of ``MembersCommand``. It runs a peer and prints its membership events.
 struct MemberCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "member", shouldDisplay: false)
 

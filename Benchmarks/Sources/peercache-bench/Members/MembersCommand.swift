@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import Synchronization
 
-/// Time until every survivor knows of a killed process, next to hashicorp/memberlist.
+/// Measures how long all survivors take to detect a killed process, compared with hashicorp/memberlist.
 struct MembersCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "members",
@@ -46,8 +46,8 @@ struct MembersCommand: AsyncParsableCommand {
         Report.write(measurements, asJSON: json)
     }
 
-    /// Starts a cluster and kills some.
-    /// - Returns: for each, when the survivors knew, ascending.
+    /// Starts a cluster and kills some of its members, one at a time.
+    /// - Returns: For each killed member, the survivors' detection times in ascending order.
     private func cluster(_ start: (String, [String]) throws -> MemberChild) throws -> [[Double]] {
         var children: [MemberChild] = []
         defer { for child in children { child.kill() } }

@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import PeerCacheBenchSupport
 
-/// What the byte store costs in memory, and whether it keeps its limit.
+/// Measures the byte store's memory overhead and checks whether the store stays within its limit.
 struct MemoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "memory",
@@ -69,10 +69,10 @@ struct MemoryCommand: AsyncParsableCommand {
     }
 }
 
-/// One question about memory.
+/// One of the experiments that ``MemoryCommand`` runs.
 enum MemoryPart: String, CaseIterable, ExpressibleByArgument { case overhead, churn, halved }
 
-/// How much of what.
+/// The sizes and limits that the memory experiments use.
 struct MemoryShape: ParsableArguments {
     @Option(help: "Entries of which the overhead is measured.") var entries = 1_000_000
     @Option(help: "Bytes of their values; keys have 17.") var valueBytes = 100
@@ -86,7 +86,7 @@ struct MemoryShape: ParsableArguments {
     }
 }
 
-/// What a process of its own found.
+/// One measurement that a child process reports to ``MemoryCommand``.
 struct MemoryFigure: Codable {
     var name: String
     var value: Double

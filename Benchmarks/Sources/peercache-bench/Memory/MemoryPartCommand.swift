@@ -3,7 +3,7 @@ import Foundation
 import PeerCacheBenchSupport
 import Synchronization
 
-/// One part of ``MemoryCommand`` in a process of its own: prints its figures on one line.
+/// The child process of ``MemoryCommand``. It runs one experiment and prints the measurements as one line of JSON.
 struct MemoryPartCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "memory-part", shouldDisplay: false)
 
@@ -26,7 +26,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
         fflush(nil)
     }
 
-    /// Bytes per entry beyond key and value.
+    /// Measures the bytes that each entry needs in addition to its key and value.
     private func overhead(_ policy: StoreSubject.Policy) throws -> [MemoryFigure] {
         let value = Workload.value(bytes: shape.valueBytes), payload = Workload.keyBytes + shape.valueBytes
         let before = ResidentMemory.exact()
@@ -42,13 +42,13 @@ struct MemoryPartCommand: AsyncParsableCommand {
         ]
     }
 
-    /// Writes new keys with values of changing sizes, 20 times the limit.
+    /// Writes new keys with values of varying sizes until the total is 20 times the limit.
     private func churn(_ policy: StoreSubject.Policy) throws -> [MemoryFigure] {
         let limit = shape.limitMegabytes << 20, total = limit * 20
         let value = Workload.value(bytes: Self.sizeMax)
         let before = ResidentMemory.exact()
         let store = try StoreSubject(limit: limit, policy: policy)
-        // Smallest and largest size of each quarter, drawn so that every doubling is equally frequent.
+        // The value size range for each quarter of the run. Sizes are log-uniformly distributed within a range.
         let mixes = [(16, 512), (4096, 65_536), (16, Self.sizeMax), (16, 2048)]
         var random = SplitMix(state: 1), key = KeyWriter(), upkeep = UpkeepClock(shape)
         var written = 0, number = 0, nextLook = 0, residentMax = 0, chargedMin = 1.0, failures = 0
@@ -67,7 +67,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
             nextLook = written + (1 << 20)
             upkeep.run(store)
             residentMax = max(residentMax, ResidentMemory.quick - before)
-            // The store is full once it has evicted for a while.
+            // Sample utilization only after the store has filled up and has been evicting for a while.
             if written > limit * 3 / 2 { chargedMin = min(chargedMin, Double(store.usage.charged) / Double(limit)) }
         }
         let seconds = Double(Clock.nanoseconds - start) / 1e9
@@ -81,7 +81,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
 
     private static let watchSeconds = 10.0
 
-    /// Halves the limit under load and watches the resident memory. Ten seconds stand for never.
+    /// Halves the limit under load and monitors the resident memory. A result of ten seconds means that it never reached the target.
     private func halved(_ policy: StoreSubject.Policy) async throws -> [MemoryFigure] {
         let limit = shape.limitMegabytes << 20, value = Workload.value(bytes: shape.valueBytes)
         let before = ResidentMemory.exact()
@@ -108,7 +108,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
                 usleep(10_000)
             }
         }
-        // Half of what the threads do is reading, half is writing keys anew.
+        // Half of the operations are reads, and the other half rewrite keys.
         _ = await PinnedThreads.run(2, seconds: Self.watchSeconds) { _ in
             var random = SplitMix(state: Clock.nanoseconds), key = KeyWriter()
             withUnsafeTemporaryAllocation(byteCount: 1 << 16, alignment: 8) { buffer in

@@ -1,19 +1,19 @@
 import ArgumentParser
 import Foundation
 
-/// Servers whose memory per entry is compared.
+/// The other cache servers with which ``MemoryCommand`` compares the memory overhead per entry.
 enum OtherServer: String, CaseIterable {
     case redis, memcached
 
     struct Overhead {
         var name: String
-        /// Bytes per entry beyond key and value, by its own count.
+        /// The bytes per entry in addition to key and value, according to the server's own statistics.
         var counted: Double
-        /// The same by resident memory.
+        /// The bytes per entry in addition to key and value, according to the growth of the server's resident memory.
         var resident: Double
     }
 
-    /// Starts the server, fills it, reads its counters and stops it; nil when it is not installed.
+    /// Starts the server, fills it, measures its overhead and stops it. Returns nil if the server is not installed.
     func overhead(_ shape: MemoryShape) throws -> Overhead? {
         guard ChildProcess.output(of: self == .redis ? "redis-server" : "memcached", ["--version"]) != nil else {
             Report.progress("\(rawValue) is not installed: no comparison")
@@ -29,7 +29,7 @@ enum OtherServer: String, CaseIterable {
         usleep(300_000)
         let countedBefore = try counted(connection), residentBefore = ResidentMemory.exact("\(server.processIdentifier)")
         try fill(connection, shape)
-        sleep(2)  // memcached's table grows in the background and then frees the old one
+        sleep(2)  // memcached grows its hash table in the background and then frees the old one.
         let bytes = try Double(counted(connection) - countedBefore)
         let resident = Double(ResidentMemory.exact("\(server.processIdentifier)") - residentBefore)
         let entries = Double(shape.entries), payload = Double(Workload.keyBytes + shape.valueBytes)
@@ -55,7 +55,7 @@ enum OtherServer: String, CaseIterable {
         }
     }
 
-    /// Bytes by the server's own count: redis's `used_memory`, memcached's slab pages.
+    /// Returns the memory use that the server reports, which is `used_memory` for Redis and the size of the slab pages for memcached.
     private func counted(_ connection: TextConnection) throws -> Int {
         switch self {
         case .redis:

@@ -1,14 +1,14 @@
 import PeerCacheBenchSupport
 import Synchronization
 
-/// Upkeep at the pace of a running peer: ten times a second.
+/// Runs the store's maintenance ten times per second, as a running peer does.
 struct UpkeepClock {
     private let sweepBytes: Int
     private var next: UInt64 = 0
 
     init(_ shape: MemoryShape) { sweepBytes = shape.sweepMegabytes << 20 }
 
-    /// Does nothing until a tenth of a second is over.
+    /// Runs maintenance unless it already ran within the last 100 ms.
     mutating func run(_ store: StoreSubject) {
         let now = Clock.nanoseconds
         guard now >= next else { return }
@@ -18,19 +18,19 @@ struct UpkeepClock {
     }
 }
 
-/// Raised once.
+/// A one-way flag that tells background threads to stop.
 final class StopSign: Sendable {
     private let state = Atomic<Bool>(false)
     var isSet: Bool { state.load(ordering: .relaxed) }
     func set() { state.store(true, ordering: .relaxed) }
 }
 
-/// Notes when resident memory came down.
+/// Records when the resident memory dropped to its target.
 final class Watch: Sendable {
     struct Seen: Sendable {
-        /// Seconds until it stayed below the target; nil: never.
+        /// The number of seconds after which the memory stayed at or below the target, or nil if it never did.
         var reached: Double?
-        /// Bytes five seconds after the start, or when last seen before.
+        /// The resident bytes at the last sample within the first five seconds.
         var afterFive = 0
     }
     private let state = Mutex(Seen())
@@ -44,7 +44,7 @@ final class Watch: Sendable {
     }
 }
 
-/// Writes keys without allocating: as ``Workload/key(_:)``.
+/// Formats the same keys as ``Workload/key(_:)``, but without allocating.
 struct KeyWriter: ~Copyable {
     private let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: Workload.keyBytes, alignment: 8)
 
@@ -52,7 +52,7 @@ struct KeyWriter: ~Copyable {
 
     deinit { bytes.deallocate() }
 
-    /// Valid until the next call.
+    /// Returns the key with the given number. The buffer is valid until the next call.
     mutating func write(_ number: Int) -> UnsafeRawBufferPointer {
         var left = number, position = Workload.keyBytes - 1
         while position > 3 {

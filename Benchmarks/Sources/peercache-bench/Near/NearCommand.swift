@@ -1,7 +1,7 @@
 import ArgumentParser
 import PeerCache
 
-/// Hits of near copies by `Cache.peek`, next to groupcache and Caffeine.
+/// Measures near-cache hits through `Cache.peek`, compared with groupcache and Caffeine.
 struct NearCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "near",

@@ -4,11 +4,11 @@ import Logging
 import NIOCore
 import PeerCache
 
-/// A running peer without others, all of whose keys have near copies.
+/// A running standalone peer whose keys are all in the near cache.
 final class NearPeer<Value: Sendable>: Sendable {
     let cache: Cache<String, Value>
     let workload: Workload
-    /// Of each thread.
+    /// A separate copy of the keys for each thread.
     let keys: [KeyStrings]
     private let peer: CachePeer
     private let running: Task<Void, any Error>
@@ -19,8 +19,8 @@ final class NearPeer<Value: Sendable>: Sendable {
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.security = .insecure
         configuration.leaveGrace = .zero
-        configuration.logger.logLevel = .error  // standard output belongs to the figures
-        // An eighth is for near copies: none must go.
+        configuration.logger.logLevel = .error  // Standard output is reserved for the results.
+        // The near cache gets an eighth of the memory, which must be enough to avoid any eviction.
         configuration.memory = .bytes(max(256 << 20, workload.keyCount * 400 * 8))
         configuration.admin = Scraping.admin
         let peer = try CachePeer(configuration: configuration)
@@ -35,7 +35,7 @@ final class NearPeer<Value: Sendable>: Sendable {
         guard peer.snapshot().nearEntries == workload.keyCount else { throw ValidationError("the near store did not keep all keys") }
     }
 
-    /// Reads that near copies answered.
+    /// The number of reads served from the near cache.
     var nearHits: UInt64 { peer.snapshot().caches["near"]?.nearHits ?? 0 }
 
     func stop() async {
@@ -44,8 +44,8 @@ final class NearPeer<Value: Sendable>: Sendable {
     }
 }
 
-/// Strings of all keys, by number.
-final class KeyStrings: @unchecked Sendable {  // written once, here
+/// The strings of all keys, indexed by key number. `@unchecked Sendable` is safe because they are written only in the initializer.
+final class KeyStrings: @unchecked Sendable {
     let all: UnsafeBufferPointer<String>
 
     init(count: Int) {
@@ -57,7 +57,7 @@ final class KeyStrings: @unchecked Sendable {  // written once, here
     deinit { UnsafeMutableBufferPointer(mutating: all).deinitialize().deallocate() }
 }
 
-/// 100 bytes without a reference.
+/// A 100-byte value that contains no references.
 struct PlainValue: Sendable {
     private var head: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (1, 2, 3, 4, 5, 6)
     private var middle: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (7, 8, 9, 10, 11, 12)
@@ -73,7 +73,7 @@ struct PlainValue: Sendable {
         })
 }
 
-/// One object with the same bytes.
+/// A reference type with the same contents as ``PlainValue``.
 final class ObjectValue: Sendable {
     let value: PlainValue
 

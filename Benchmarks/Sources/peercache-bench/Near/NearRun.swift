@@ -2,11 +2,12 @@ import ArgumentParser
 import PeerCache
 import Synchronization
 
-/// Peeks at values of one type. One conformance per type, so that the calls of `peek` are those of an application that knows its types.
+/// The `peek` loop for one value type. Each type has its own conformance, so that `peek` is called with concrete types as in an
+/// application.
 protocol NearRun: AnyObject, Sendable {
     var name: String { get }
     func peek(work thread: Int) -> (operations: Int, misses: Int)
-    /// All was answered by near copies.
+    /// Throws unless every read was served from the near cache.
     func check() throws
     func stop() async
 }

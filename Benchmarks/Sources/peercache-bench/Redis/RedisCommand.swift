@@ -4,7 +4,7 @@ import NIOPosix
 import PeerCache
 import PeerCacheRedis
 
-/// Peers with a port for clients of Redis, next to a Redis, under the same redis-benchmark.
+/// Compares PeerCache's Redis port with a Redis server by running the same redis-benchmark commands against both.
 struct RedisCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
@@ -24,7 +24,7 @@ struct RedisCommand: AsyncParsableCommand {
     @Option(help: "Event loops of each peer.") var loops = 1
     @Option(help: "Only the commands whose name contains this.") var only = ""
 
-    /// Their names in the results, and what redis-benchmark gets.
+    /// The name of each command in the results, and its redis-benchmark arguments.
     private static let commands: [(name: String, arguments: [String])] = [
         ("GET", ["-t", "get"]), ("SET", ["-t", "set"]), ("INCR", ["-t", "incr"]), ("MSET", ["-t", "mset"]),
         ("EVAL", ["EVAL", "return redis.call('INCR', KEYS[1])", "1", "c:__rand_int__"]),
@@ -49,7 +49,7 @@ struct RedisCommand: AsyncParsableCommand {
             let children = try RpcCluster.children(count, loops: loops, .redis, &settings)
             defer { for child in children { child.stop() } }
             let ports = try children.map { child in PeerPort(port: try child.answer(Int.self), process: child) }
-            try await Task.sleep(for: .seconds(2))  // they place keys alike by then
+            try await Task.sleep(for: .seconds(2))  // Allow time for the peers to agree on the placement.
             let ours = try RedisRun(ports, keys: keys, valueBytes: valueBytes)
             for round in 1...rounds {
                 Report.progress("redis, \(count) peers: round \(round) of \(rounds)")
@@ -64,7 +64,7 @@ struct RedisCommand: AsyncParsableCommand {
     }
 }
 
-/// The port of a peer in a process of its own.
+/// The Redis port of a peer that runs in a child process.
 private struct PeerPort: ListeningProcess {
     let port: Int
     let process: ChildProcess

@@ -1,7 +1,7 @@
 import ArgumentParser
 import PeerCacheBenchSupport
 
-/// Deploys on virtual time: whether slots that move ever serve what was replaced.
+/// Simulates deploys in virtual time and checks that slots never serve stale values while they move.
 struct ReplicasCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "replicas",

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// What one comparison printed, and how it was run.
+/// The parsed output of one benchmark, together with a heading that says how it was run.
 struct ComparisonResult {
     struct Heading: Decodable {
         var comparison: String
@@ -12,7 +12,7 @@ struct ComparisonResult {
         var seconds: Double
     }
 
-    /// Of ``Report``, or of ``GossipCommand``, which has bars instead of others.
+    /// One result line from ``Report``, or from ``GossipCommand``, whose lines have a target instead of another system's value.
     struct Figure: Decodable {
         var metric: String
         var value: Double
@@ -29,12 +29,12 @@ struct ComparisonResult {
     }
 
     var heading: Heading
-    /// As they were read, the heading's included.
+    /// The original lines, including the heading.
     var lines: [String]
     private(set) var machine: Machine?
     private(set) var figures: [Figure] = []
 
-    /// Comparisons in the order of the lines.
+    /// Parses JSON lines and returns the comparisons in input order.
     static func read(_ text: String, from source: String) throws -> [ComparisonResult] {
         var all: [ComparisonResult] = []
         let decoder = JSONDecoder()
@@ -57,7 +57,7 @@ struct ComparisonResult {
         return all
     }
 
-    /// A section with a table.
+    /// A Markdown section with a table of the results.
     var markdown: String {
         var text = "## \(heading.comparison)\n\n\(heading.question)\n\n"
         text += "`\(heading.command)`, \(heading.date), commit \(heading.commit), \(Int(heading.seconds.rounded())) s.\n"

@@ -1,18 +1,18 @@
 import ArgumentParser
 import Foundation
 
-/// The figures that the project's README shows, out of all that were measured.
+/// Selects the headline results and writes them into the project's README.
 enum Headlines {
     private struct Row {
         var text: String
         var metric: String
-        /// What the figure is compared with; nil: alone.
+        /// The system that the result is compared with, or nil if there is no comparison.
         var other: String?
-        /// Shows operations per second of one caller as the time of one. redis-benchmark knows latencies to 8 µs only.
+        /// Whether to show a single caller's throughput as the time per operation. redis-benchmark reports latencies only in steps of 8 µs.
         var isTimeOfOne = false
     }
 
-    /// The README has room for only a few rows. The page of results has the rest.
+    /// The README has room for only a few rows. The results page has the rest.
     private static let rows = [
         Row(text: "Local read (`peek`)", metric: "near.peek.plain.10000.threads1", other: "Caffeine"),
         Row(text: "Remote read, one caller", metric: "rpc.get.1.global.throughput", other: "redis GET", isTimeOfOne: true),
@@ -21,7 +21,7 @@ enum Headlines {
     ]
     private static let begin = "<!-- Benchmarks/run writes what follows -->\n", end = "<!-- to here -->"
 
-    /// Replaces what is between the two marks of a page.
+    /// Replaces the text between the two marker comments of a page.
     static func write(_ all: [ComparisonResult], into path: String) throws {
         let url = URL(filePath: path)
         let page = try String(contentsOf: url, encoding: .utf8)
@@ -32,7 +32,8 @@ enum Headlines {
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
     }
 
-    /// A line for each commit, as a run of some comparisons leaves the others as they are. Versions only of what the table names.
+    /// Describes the machine once per commit, because a partial run leaves older results in place. It lists only the versions of systems
+    /// that appear in the table.
     private static func machines(_ all: [ComparisonResult]) -> String {
         var lines: [(commit: String, machine: Machine)] = []
         for result in all where rows.contains(where: { $0.metric.hasPrefix(result.heading.comparison + ".") }) {
@@ -66,7 +67,7 @@ enum Headlines {
         return Report.markdown(shown)
     }
 
-    /// A figure as the table has it. Its value is the rounded one, so that a reader who divides two of them gets the quotient beside them.
+    /// A number as the table displays it. The value is rounded too, so that dividing two displayed numbers gives the displayed ratio.
     private struct Shown {
         let text: String
         let value: Double
@@ -82,7 +83,7 @@ enum Headlines {
                 case "1/s": (1.0, "/s")
                 default: (1.0, unit)
                 }
-            // One load of 100,000 is not none.
+            // Do not round small values to zero, because one load in 100,000 is different from none.
             let rounded = number == 0 ? "0" : number < 0.01 ? "\(number)" : Report.text(number / scale)
             text = "\(rounded) \(scaledUnit)"
             value = (Double(rounded) ?? number / scale) * scale

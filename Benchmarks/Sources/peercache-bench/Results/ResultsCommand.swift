@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// Puts what `Benchmarks/run` collected into its two files and the README.
+/// Writes the results that `Benchmarks/run` has collected to the JSON file, the Markdown file and the README.
 struct ResultsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "report",
@@ -38,7 +38,7 @@ struct ResultsCommand: ParsableCommand {
         print(new.map(\.markdown).joined(separator: "\n"))
     }
 
-    /// What follows this heading was put there by hand, and stays.
+    /// The section that starts with this heading is not generated, so it is preserved.
     private static let keptHeading = "## Measured by single commands"
 
     private static let introduction = """

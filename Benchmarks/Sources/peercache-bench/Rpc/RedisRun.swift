@@ -1,10 +1,10 @@
 import ArgumentParser
 import Foundation
 
-/// redis-servers of our own, one or a cluster of several masters, and redis-benchmark against them; or the same of Valkey, or against peers with
-/// a port for clients of Redis.
+/// Runs redis-benchmark against a Redis server or a cluster of several masters that it starts itself. It can also run the Valkey
+/// equivalents, or run against the Redis ports of PeerCache peers.
 final class RedisRun: Rival {
-    /// Begins the names of its programs.
+    /// The system to run. Its raw value is the prefix of its executables' names.
     enum System: String { case redis, valkey }
 
     private let system: System
@@ -12,10 +12,11 @@ final class RedisRun: Rival {
     private let isCluster: Bool
     private let keys: Int
     private let valueBytes: Int
-    /// Requests per second by command and clients, as last seen: how many requests fill the time.
+    /// The last measured requests per second for each command and client count. It determines how many requests fill the next run's
+    /// duration.
     private var pace: [String: Double] = [:]
 
-    /// Starts and fills the servers; nil when the system is not installed.
+    /// Starts and fills the servers. Returns nil if the system is not installed.
     init?(_ system: System = .redis, keys: Int, valueBytes: Int, masters: Int = 1) throws {
         guard ChildProcess.output(of: "\(system)-server", ["--version"]) != nil,
             ChildProcess.output(of: "\(system)-benchmark", ["--version"]) != nil
@@ -33,7 +34,8 @@ final class RedisRun: Rival {
         try fill()
     }
 
-    /// Fills servers that speak the protocol of Redis. redis-benchmark talks to the first, and the processor time is that of all.
+    /// Fills existing servers that speak the Redis protocol. redis-benchmark connects to the first, but CPU time is summed over all of
+    /// them.
     init(_ servers: [any ListeningProcess], keys: Int, valueBytes: Int) throws {
         (system, isCluster) = (.redis, false)
         (self.servers, self.keys, self.valueBytes) = (servers, keys, valueBytes)
@@ -55,7 +57,7 @@ final class RedisRun: Rival {
         }
     }
 
-    /// Random keys, ten times as many as there are: 1 in 20,000 is left out.
+    /// Sets random keys with ten times as many requests as there are keys, which misses about 1 key in 20,000.
     private func fill() throws { _ = try benchmark(["-t", "set", "-P", "16"], clients: 10, requests: keys * 10) }
 
     func name(of operation: RpcLoad.Operation, callers: Int) -> String? {
@@ -80,7 +82,7 @@ final class RedisRun: Rival {
 
     static let randomKey = "key:__rand_int__"
 
-    /// A test of redis-benchmark, or a command, for about the time asked for. Blocks.
+    /// Runs a built-in redis-benchmark test or a custom command for approximately `seconds`. This blocks the calling thread.
     func run(_ command: [String], clients: Int, seconds: Double) throws -> LoadResult {
         let line = "\(command) \(clients)"
         let first = max(clients, min(clients == 1 ? 2_000 : 20_000, (64 << 20) / max(1, valueBytes)))
@@ -90,14 +92,14 @@ final class RedisRun: Rival {
         return result
     }
 
-    /// Gets random keys until it is killed.
+    /// Starts a process that reads random keys until it is killed.
     func endlessGets(clients: Int) throws -> ChildProcess {
         try ChildProcess(
             "\(system)-benchmark",
             ["-p", "\(servers[0].port)", "-t", "get", "-r", "\(keys)", "-c", "\(clients)", "-n", "1000000000", "--csv"])
     }
 
-    /// A key beside those of redis-benchmark.
+    /// Sets a key outside the range that redis-benchmark uses.
     func set(_ key: String, bytes: Int) throws {
         let value = String(repeating: "x", count: bytes)
         guard ChildProcess.output(of: "\(system)-cli", ["-p", "\(servers[0].port)", "SET", key, value]) != nil else {
@@ -119,11 +121,11 @@ final class RedisRun: Rival {
         return try result.answered(by: processes, since: before)
     }
 
-    /// Of the last line. Columns by their names in the header; latencies are in milliseconds.
+    /// Parses the last line of the CSV output. Columns are looked up by name in the header, and latencies are given in milliseconds.
     private static func result(_ csv: String, _ requests: Int) -> LoadResult? {
         let lines = csv.split(whereSeparator: \.isNewline).filter { $0.hasPrefix("\"") }
             .map { $0.split(separator: ",").map { $0.trimmingPrefix("\"").dropLast() } }
-        // The first column is the command, which may have commas.
+        // Count columns from the end, because the first column is the command, which may contain commas.
         guard let header = lines.first, let row = lines.dropFirst().last?.suffix(header.count).map(\.self), row.count == header.count else {
             return nil
         }

@@ -4,8 +4,9 @@ import Foundation
 import NIOCore
 import NIOPosix
 
-/// A redis-server with one replica, and clients that `SET` and then `WAIT` until the replica has it: what comes nearest to a strict `set`.
-/// redis-benchmark cannot wait, so the clients are ours: one connection each, both commands in one write, on one event loop.
+/// Measures `SET` followed by `WAIT` on a Redis server with one replica, which is the closest equivalent to a strict `set`. redis-benchmark
+/// cannot do this, so custom clients are used. They share one event loop, and each has its own connection and sends both commands in a
+/// single write.
 final class RedisWait {
     private let server: ServerProcess
     private let replica: ServerProcess
@@ -58,7 +59,7 @@ final class RedisWait {
     }
 }
 
-/// One client. The handler lives on its event loop; its figures are read when the connection has ended.
+/// One benchmark client. Its handler is confined to the event loop, and the latencies are read after the connection has closed.
 private final class SetAndWait: Sendable {
     private let lines: NIOLockedBox
     private let keys: Int, value: String, seed: Int, end: UInt64
@@ -75,7 +76,8 @@ private final class SetAndWait: Sendable {
         return times
     }
 
-    final class NIOLockedBox: @unchecked Sendable {  // unchecked: written before the close, read after it
+    // `@unchecked Sendable` is safe because `times` is written before the channel closes and read only afterwards.
+    final class NIOLockedBox: @unchecked Sendable {
         var times: [UInt64]?
     }
 

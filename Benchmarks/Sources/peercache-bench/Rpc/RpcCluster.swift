@@ -4,7 +4,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// Processes on loopback: children, and this one, which also calls.
+/// A loopback cluster that consists of child processes and a peer in this process, which issues the calls.
 final class RpcCluster {
     private let children: [ChildProcess]
     private let running: Task<Void, any Error>
@@ -13,12 +13,12 @@ final class RpcCluster {
     let cache: Cache<String, ByteBuffer>
     /// The event loops of this process's peer.
     let eventLoops: [any EventLoop]
-    /// Keys that other peers own, filled.
+    /// The keys that `fill` has stored and that other peers own.
     private(set) var keys: [String] = []
 
     var processIdentifiers: [Int32] { children.map(\.processIdentifier) }
 
-    /// - Parameter others: how many children share the keys.
+    /// - Parameter others: The number of child processes that share the keys.
     init(others: Int = 1, loops: Int, isSecured: Bool = true, kind: RpcKind = .fast, memoryMegabytes: Int = 256) throws {
         var settings = BenchPeer.Settings.rpc(kind)
         settings.secret = isSecured ? BenchPeer.randomSecret() : nil
@@ -32,7 +32,8 @@ final class RpcCluster {
         running = Task { [peer] in try await peer.run() }
     }
 
-    /// Processes that hold keys, each listening, with the settings that a further member needs.
+    /// Starts `count` peer processes and waits until they are listening. It updates `settings` with the seed that another member needs to
+    /// join.
     static func children(_ count: Int, loops: Int, _ kind: RpcKind, _ settings: inout BenchPeer.Settings) throws -> [ChildProcess] {
         let environment = settings.secret.map { [BenchPeer.secretVariable: $0] } ?? [:]
         let arguments =
@@ -47,12 +48,12 @@ final class RpcCluster {
         return children
     }
 
-    /// Waits until all are one cluster, then fills `count` keys that this process does not own.
+    /// Waits until the cluster has formed, and then stores `count` keys that this process does not own.
     func fill(keys count: Int, value: ByteBuffer) async throws {
         try await waitUntil("the processes become one cluster", seconds: 10) {
             peer.snapshot().memberCount == children.count + 1 && peer.readiness.isReady
         }
-        try await Task.sleep(for: .milliseconds(1_000))  // the others place keys alike by then
+        try await Task.sleep(for: .milliseconds(1_000))  // Allow time for the other peers to agree on the placement.
         var number = 0
         while keys.count < count {
             let key = Workload.key(number)
@@ -62,7 +63,7 @@ final class RpcCluster {
         }
     }
 
-    /// Calls from this process.
+    /// Returns a load generator that calls from this process.
     func load(value: ByteBuffer, seconds: Double) -> RpcLoad {
         RpcLoad(cache: cache, keys: keys, eventLoops: eventLoops, value: value, seconds: seconds, answering: processIdentifiers)
     }

@@ -1,7 +1,7 @@
 import ArgumentParser
 import NIOCore
 
-/// Gets, sets and removals of another peer's keys, next to those of other systems.
+/// Measures gets, sets and removals of keys that another peer owns, compared with other systems.
 struct RpcCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rpc",
@@ -95,7 +95,7 @@ struct RpcCommand: AsyncParsableCommand {
         Report.write(measurements, asJSON: json)
     }
 
-    /// One turn of each.
+    /// Runs one round of each operation against every system.
     private func measure(
         round: Int, callers: Int, _ load: RpcLoad, _ rivals: [any Rival], _ waiting: RedisWait?, into measurements: inout Measurements
     ) async throws {
@@ -104,7 +104,7 @@ struct RpcCommand: AsyncParsableCommand {
             for rival in rivals {
                 guard let result = try rival.result(operation, callers: callers, seconds: seconds) else { continue }
                 theirs.append(result)
-                // Others clean up behind themselves, on the same cores.
+                // Let the other system finish its cleanup, which runs on the same cores.
                 try await Task.sleep(for: .milliseconds(200))
             }
             if operation == .set, let waited = try await waiting?.run(clients: callers, seconds: seconds) {

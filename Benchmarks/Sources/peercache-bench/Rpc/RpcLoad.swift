@@ -3,18 +3,18 @@ import Dispatch
 import NIOCore
 import PeerCache
 
-/// Callers that repeat one operation on random keys for a time.
+/// A load generator whose concurrent callers repeat one operation on random keys for a fixed time.
 struct RpcLoad: Sendable {
     enum Operation: String, CaseIterable, ExpressibleByArgument, Codable { case get, set, remove }
     enum Executor: String, CaseIterable, ExpressibleByArgument { case global, eventLoop }
 
     let cache: Cache<String, ByteBuffer>
     let keys: [String]
-    /// Those of the calling peer.
+    /// The event loops of the calling peer.
     let eventLoops: [any EventLoop]
     let value: ByteBuffer
     let seconds: Double
-    /// The processes that own the keys, if their processor time is to be measured.
+    /// The processes that own the keys, if their CPU time should be measured.
     var answering: [Int32] = []
 
     func run(_ operation: Operation, callers: Int, on executor: Executor = .global, round: Int) async throws -> LoadResult {
@@ -35,7 +35,7 @@ struct RpcLoad: Sendable {
         }
     }
 
-    /// One clock reading per operation: its end is the next one's start.
+    /// Repeats `operation` in each caller. It reads the clock only once per operation, because the end of one is the start of the next.
     func repeated(
         callers: Int, on executor: Executor = .global, round: Int, _ operation: @escaping @Sendable (inout KeyPicker) async throws -> Void
     ) async throws -> TimedLatencies {
@@ -62,11 +62,11 @@ struct RpcLoad: Sendable {
         return TimedLatencies(latencies: all, seconds: Double(DispatchTime.now().uptimeNanoseconds - start) / 1e9)
     }
 
-    /// Removed keys must be there again before the next get.
+    /// Stores all keys. Call this after removals so that the next gets find their keys.
     func fill() async throws { try await cache.fill(keys, value) }
 }
 
-/// Draws keys.
+/// Picks random keys for one caller.
 struct KeyPicker: Sendable {
     let keys: [String]
     private var state: UInt64
@@ -76,7 +76,7 @@ struct KeyPicker: Sendable {
         state = seed &* 0x9E37_79B9_7F4A_7C15
     }
 
-    /// xorshift: cheap, and good enough to pick keys.
+    /// Returns a random key. It uses xorshift, which is cheap and random enough for this purpose.
     mutating func next() -> String {
         state ^= state << 13
         state ^= state >> 7
@@ -84,7 +84,7 @@ struct KeyPicker: Sendable {
         return keys[Int(state % UInt64(keys.count))]
     }
 
-    /// So many in a row of the list, from a random one on.
+    /// Returns `count` consecutive keys, starting at a random position.
     mutating func next(_ count: Int) -> ArraySlice<String> {
         _ = next()
         let first = Int(state % UInt64(keys.count - count + 1))
@@ -92,14 +92,14 @@ struct KeyPicker: Sendable {
     }
 }
 
-/// Latencies and how long it took to collect them.
+/// A latency histogram and the duration of the run that produced it.
 struct TimedLatencies: Sendable, Codable {
     var latencies: Latencies
     var seconds: Double
 
     var result: LoadResult { latencies.result(seconds: seconds) }
 
-    /// What ran at the same time.
+    /// Merges the results of a run that took place at the same time.
     mutating func add(_ other: TimedLatencies) {
         latencies.add(other.latencies)
         seconds = max(seconds, other.seconds)

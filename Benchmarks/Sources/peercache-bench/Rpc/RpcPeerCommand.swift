@@ -5,7 +5,8 @@ import NIOPosix
 import PeerCache
 import PeerCacheRedis
 
-/// A peer in a process of its own: prints its address, answers each ``RpcPeerOrder`` of its standard input, and ends when that closes.
+/// A peer that runs as a child process. It prints its address, executes each ``RpcPeerOrder`` that arrives on standard input, and exits
+/// when standard input closes.
 struct RpcPeerCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(commandName: "rpc-peer", shouldDisplay: false)
 
@@ -39,11 +40,11 @@ struct RpcPeerCommand: AsyncParsableCommand {
         try await running.value
     }
 
-    /// Not by `print`: flushing would wait for the reader of standard input.
+    /// Writes a line without `print`, because flushing the C streams would block on the thread that reads standard input.
     private func say(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 }
 
-/// What a peer's process is told to do to the cluster it is part of. It answers with ``TimedLatencies``.
+/// An instruction for a child peer to run a load against its own cluster. The child replies with ``TimedLatencies``.
 struct RpcPeerOrder: Codable {
     var operation: RpcLoad.Operation
     var callers: Int
@@ -59,9 +60,10 @@ struct RpcPeerOrder: Codable {
     }
 }
 
-/// What caches the processes have.
+/// Selects the caches that the benchmark's peers register.
 enum RpcKind: String, ExpressibleByArgument {
-    /// One of one copy; one strict one; the first and all of ``CopiesVariant``; the first, and one for clients of Redis.
+    /// `fast` has one cache with a single copy, and `strict` has one strict cache. `copies` adds every ``CopiesVariant`` to `fast`, and
+    /// `redis` adds a cache for Redis clients.
     case fast, strict, copies, redis
 }
 

@@ -1,8 +1,8 @@
 import ArgumentParser
 import Foundation
 
-/// Our callers in Go (`Benchmarks/Peers/rpc`), on a memcached of our own or on groupcache over HTTP, two of whose peers have the keys; or the
-/// two processes in C that do nothing but send (`Benchmarks/Peers/floor`).
+/// Drives an external load generator for comparison. The Go program in `Benchmarks/Peers/rpc` calls either a memcached server or two
+/// groupcache peers over HTTP. The C program in `Benchmarks/Peers/floor` only exchanges bytes between two processes, as a baseline.
 final class RpcProgram: Rival {
     enum System: String { case memcached, groupcache, floor }
 
@@ -12,7 +12,8 @@ final class RpcProgram: Rival {
     private let peers: [ChildProcess]
     private var answering: [Int32] { peers.map(\.processIdentifier) + (server.map { [$0.processIdentifier] } ?? []) }
 
-    /// Returns when the keys are filled; nil when the system is not installed or the program not built.
+    /// Starts the programs and waits until the keys are stored. Returns nil if the system is not installed or the program has not been
+    /// built.
     init?(_ system: System, keys: Int, valueBytes: Int) throws {
         let program = PeerProgram.folder + (system == .floor ? "/floor" : "/rpc-load")
         guard FileManager.default.fileExists(atPath: program),

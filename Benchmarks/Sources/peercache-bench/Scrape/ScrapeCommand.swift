@@ -5,7 +5,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// What it costs a peer of a large cluster with many caches to tell its metrics.
+/// Measures the cost of serving the metrics and the admin page on a peer with many caches in a large cluster.
 struct ScrapeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "scrape",
@@ -52,7 +52,7 @@ struct ScrapeCommand: AsyncParsableCommand {
                     let start = ContinuousClock.now
                     bytes = try await ask(port, path)
                     measurements.add("scrape.\(path).time", (ContinuousClock.now - start) / .milliseconds(1), "ms")
-                    // The pages ask the other peers once a second at most.
+                    // Wait so that every request is a full one, because the admin page queries the other peers at most once per second.
                     if path == "/" { try await Task.sleep(for: .milliseconds(1100)) }
                 }
             }
@@ -63,7 +63,7 @@ struct ScrapeCommand: AsyncParsableCommand {
         Report.write(measurements, asJSON: json)
     }
 
-    /// Seconds that the process used meanwhile.
+    /// Returns the CPU time, in seconds, that the process used while `body` ran.
     private func processor(_ body: () async throws -> Void) async throws -> Double {
         func now() -> Double {
             var time = timespec()
@@ -75,7 +75,7 @@ struct ScrapeCommand: AsyncParsableCommand {
         return now() - before
     }
 
-    /// - Returns: the answer's bytes.
+    /// Sends a GET request and returns the size of the response in bytes.
     private func ask(_ port: Int, _ path: String) async throws -> Int {
         let counter = Counter()
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -86,7 +86,7 @@ struct ScrapeCommand: AsyncParsableCommand {
         return counter.bytes
     }
 
-    /// `@unchecked Sendable`: read after its channel has closed.
+    /// Counts the received bytes. `@unchecked Sendable` is safe because the count is read only after the channel has closed.
     private final class Counter: ChannelInboundHandler, @unchecked Sendable {
         typealias InboundIn = ByteBuffer
         var bytes = 0

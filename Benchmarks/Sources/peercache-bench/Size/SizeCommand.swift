@@ -6,7 +6,7 @@ import NIOPosix
 import PeerCache
 import PeerCacheBenchSupport
 
-/// What more peers cost.
+/// Measures how read performance, idle overhead and placement time change with the size of the cluster.
 struct SizeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "size",
@@ -55,7 +55,7 @@ struct SizeCommand: AsyncParsableCommand {
         }
         if let count = sizes.max() { try await idle(count, into: &measurements) }
         for count in try positiveNumbers(placed, "--placed") {
-            try PlacementSubject.build(members: count, copies: 2, seed: 0)  // the first time touches new memory
+            try PlacementSubject.build(members: count, copies: 2, seed: 0)  // Warm up, because the first run touches new memory.
             for round in 1...rounds {
                 let begin = Clock.nanoseconds
                 try PlacementSubject.build(members: count, copies: 2, seed: UInt64(round))
@@ -89,7 +89,7 @@ struct SizeCommand: AsyncParsableCommand {
         measurements.add("size.\(count).idle.sent", Double(peercache_bench_bytes_sent() - before) / seconds / Double(count), "B/s")
     }
 
-    /// In one process they would share wake-ups.
+    /// Measures the CPU use of idle peers. Each runs in its own process, because peers in one process would share wakeups.
     private func idle(_ count: Int, into measurements: inout Measurements) async throws {
         Report.progress("size: \(count) quiet processes")
         var settings = BenchPeer.Settings()
@@ -97,7 +97,7 @@ struct SizeCommand: AsyncParsableCommand {
         settings.memoryMegabytes = 64
         let children = try RpcCluster.children(count, loops: 1, .fast, &settings)
         defer { for child in children { child.stop() } }
-        try await Task.sleep(for: .seconds(5))  // they are one cluster by then
+        try await Task.sleep(for: .seconds(5))  // Allow time for the cluster to form.
         let begin = Clock.nanoseconds, before = try used(children)
         try await Task.sleep(for: .seconds(idleSeconds))
         let elapsed = Double(Clock.nanoseconds - begin)

@@ -1,7 +1,7 @@
 import ArgumentParser
 import PeerCacheBenchSupport
 
-/// Copies out of the byte store and sets with eviction, next to groupcache, fastcache and Caffeine.
+/// Measures the byte store's reads and evicting writes, compared with groupcache, fastcache and Caffeine.
 struct StoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "store",
@@ -44,7 +44,7 @@ struct StoreCommand: AsyncParsableCommand {
         contest.report(asJSON: options.json)
     }
 
-    /// Keys that an attacker chose who knows the hash function, but not the store's secret.
+    /// Measures reads of colliding keys, as chosen by an attacker who knows the hash function but not the store's secret.
     private func hostile(_ contest: inout Contest) async throws {
         let keyCount = 1024
         let workload = try options.workload(keyCount: keyCount)
@@ -83,7 +83,7 @@ struct StoreCommand: AsyncParsableCommand {
     }
 
     private func set(_ contest: inout Contest) async throws {
-        // In turn: until a key comes again, all others of its thread were set, and it is long gone.
+        // Each thread cycles through its keys, so a key has long been evicted by the time it is set again.
         let workload = try Workload.cyclic(keyCount: setKeys, threads: options.threadCounts.max() ?? 1)
         let room = setKeys / 4
         let runs = try chosenPolicies.map {

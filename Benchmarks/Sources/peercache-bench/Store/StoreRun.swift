@@ -2,7 +2,8 @@ import ArgumentParser
 import Foundation
 import PeerCacheBenchSupport
 
-/// One byte store and what its threads need. `@unchecked Sendable` is safe: each thread uses its own element of `threads`.
+/// A byte store and the per-thread state for benchmarking it. `@unchecked Sendable` is safe because each thread uses only its own keys,
+/// buffer and element of `workload.threads`.
 final class StoreRun: @unchecked Sendable {
     let policy: StoreSubject.Policy
     private let store: StoreSubject
@@ -11,7 +12,7 @@ final class StoreRun: @unchecked Sendable {
     private let value: [UInt8]
     private let buffers: [UnsafeMutableRawBufferPointer]
 
-    /// - Parameter keys: other keys than the workload's, by number.
+    /// - Parameter keys: The keys to use instead of the workload's, indexed by key number.
     init(_ policy: StoreSubject.Policy, limit: Int, _ workload: Workload, valueBytes: Int, keys: [[UInt8]]? = nil) throws {
         self.policy = policy
         self.workload = workload
@@ -53,7 +54,7 @@ final class StoreRun: @unchecked Sendable {
 }
 
 extension StoreSubject.Policy {
-    /// Names separated by commas.
+    /// Parses a comma-separated list of policy names.
     static func list(_ text: String) throws -> [StoreSubject.Policy] {
         try text.split(separator: ",").map {
             guard let policy = StoreSubject.Policy(rawValue: String($0)) else {

@@ -3,7 +3,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// A peer with one cache of byte values, as the benchmarks run it.
+/// A peer that is configured for benchmarks and has one cache of byte values.
 struct BenchPeer {
     typealias Loader = @Sendable (String) async throws -> ByteBuffer?
 
@@ -14,16 +14,16 @@ struct BenchPeer {
         var cache = "rpc"
         var role = CachePeerConfiguration.Role.peer
         var seeds: [String] = []
-        /// Nil: no security.
+        /// The shared secret, or nil to disable security.
         var secret: String?
         var memoryMegabytes = 256
-        /// One copy and no near copies: every get of another peer's key is one request.
+        /// By default there is one copy and no near cache, so every get of another peer's key makes exactly one request.
         var options = CacheOptions(copies: 1, nearFor: .zero)
-        /// Must be set for strict caches.
+        /// The minimum cluster size, which must be set for strict caches.
         var minimumPeers: Int?
     }
 
-    /// Of this run.
+    /// Generates a shared secret for one benchmark run.
     static func randomSecret() -> String { (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 16) }.joined(separator: "-") }
 
     let peer: CachePeer
@@ -40,9 +40,10 @@ struct BenchPeer {
         configuration.memory = .megabytes(settings.memoryMegabytes)
         configuration.leaveGrace = .zero
         configuration.eventLoopGroup = group
-        configuration.logger.logLevel = .error  // standard output belongs to the figures
+        configuration.logger.logLevel = .error  // Standard output is reserved for the results.
         configuration.minimumPeers = settings.minimumPeers
-        if settings.minimumPeers != nil { configuration.strictResetAfter = .seconds(60) }  // two copies bear no lost peer
+        // A strict cache with two copies cannot tolerate the loss of a peer.
+        if settings.minimumPeers != nil { configuration.strictResetAfter = .seconds(60) }
         configuration.admin = Scraping.admin
         peer = try CachePeer(configuration: configuration)
         Scraping.begin(peer)
@@ -52,7 +53,7 @@ struct BenchPeer {
 }
 
 extension Cache<String, ByteBuffer> {
-    /// Sets all keys, a few at a time.
+    /// Sets all keys, with limited concurrency.
     func fill(_ keys: [String], _ value: ByteBuffer) async throws {
         let workers = 16
         try await withThrowingTaskGroup(of: Void.self) { group in

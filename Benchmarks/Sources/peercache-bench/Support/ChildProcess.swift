@@ -1,13 +1,14 @@
 import ArgumentParser
 import Foundation
 
-/// A process whose life hangs on a pipe: it ends when its standard input closes, so it ends with this process, however that one ends.
+/// A child process that is controlled through pipes. It exits when its standard input closes, so it never outlives this process, even after
+/// a crash.
 final class ChildProcess {
     private let process = Process()
     private let input = Pipe()
     private let output = Pipe()
 
-    /// - Parameter path: absolute, or a name to look for in `PATH`.
+    /// - Parameter path: An absolute path, or a program name to look up in `PATH`.
     init(_ path: String, _ arguments: [String], environment: [String: String] = [:]) throws {
         process.executableURL = URL(fileURLWithPath: path.contains("/") ? path : "/usr/bin/env")
         process.arguments = path.contains("/") ? arguments : [path] + arguments
@@ -20,7 +21,7 @@ final class ChildProcess {
     var isRunning: Bool { process.isRunning }
     var processIdentifier: Int32 { process.processIdentifier }
 
-    /// The first line that the process prints. Blocks.
+    /// Blocks until the process prints a line, and returns that line.
     func readLine() throws -> String {
         var line = Data()
         while let byte = try output.fileHandleForReading.read(upToCount: 1), !byte.isEmpty {
@@ -30,12 +31,12 @@ final class ChildProcess {
         throw ValidationError("a child process ended before it was ready")
     }
 
-    /// The next line that the process prints, as JSON. Blocks.
+    /// Blocks until the process prints a line, and decodes that line as JSON.
     func answer<Answer: Decodable>(_ type: Answer.Type) throws -> Answer {
         try JSONDecoder().decode(type, from: Data(readLine().utf8))
     }
 
-    /// Hands every further line to `body`, on a thread of its own, until the process closes its output.
+    /// Calls `body` on a dedicated thread for each remaining line, until the process closes its output.
     func forEachLine(_ body: @escaping @Sendable (String) -> Void) {
         let handle = output.fileHandleForReading
         Thread.detachNewThread {
@@ -50,25 +51,26 @@ final class ChildProcess {
         }
     }
 
-    /// SIGKILL, and waits.
+    /// Blocks until the process has exited.
     func waitForExit() { process.waitUntilExit() }
 
+    /// Sends SIGKILL and waits for the process to exit.
     func kill() {
         guard process.isRunning else { return }
         Foundation.kill(process.processIdentifier, SIGKILL)
         process.waitUntilExit()
     }
 
-    /// Gives the process a line to read.
+    /// Writes a line to the process's standard input.
     func send(_ line: String) throws { try input.fileHandleForWriting.write(contentsOf: Data((line + "\n").utf8)) }
 
-    /// Closes its standard input and waits.
+    /// Closes the process's standard input and waits for it to exit.
     func stop() {
         try? input.fileHandleForWriting.close()
         process.waitUntilExit()
     }
 
-    /// Runs a program to its end and returns what it printed; nil when it is missing or fails. Blocks.
+    /// Runs a program, blocks until it exits and returns its output. Returns nil if the program is missing or fails.
     static func output(of program: String, _ arguments: [String]) -> String? {
         let process = Process(), output = Pipe()
         process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
@@ -84,12 +86,12 @@ final class ChildProcess {
 }
 
 extension ChildProcess {
-    /// This executable once more.
+    /// Starts another instance of this executable.
     static func another(_ arguments: [String], environment: [String: String] = [:]) throws -> ChildProcess {
         try ChildProcess(Bundle.main.executablePath ?? CommandLine.arguments[0], arguments, environment: environment)
     }
 
-    /// Ends this process when its standard input closes: the other side of ``ChildProcess``.
+    /// Makes this process exit when its standard input closes. A program that runs as a ``ChildProcess`` calls this at startup.
     static func endWithStandardInput() {
         Thread.detachNewThread {
             while let data = try? FileHandle.standardInput.read(upToCount: 4096), !data.isEmpty {}
@@ -97,7 +99,7 @@ extension ChildProcess {
         }
     }
 
-    /// What the parent sends. This process ends when there is no more: the other side of ``ChildProcess``.
+    /// Returns the lines that the parent sends through ``ChildProcess``. This process exits when its standard input closes.
     static func linesOfStandardInput() -> AsyncStream<String> {
         let (lines, continuation) = AsyncStream.makeStream(of: String.self)
         Thread.detachNewThread {
@@ -107,7 +109,7 @@ extension ChildProcess {
         return lines
     }
 
-    /// Replaces this process by itself under `taskset`, so that all its threads and children run on these cores only.
+    /// Re-executes this process under `taskset`, so that all of its threads and children run only on the given cores.
     static func pin(to cores: String) throws {
         let mark = "PEERCACHE_BENCH_PINNED"
         if ProcessInfo.processInfo.environment[mark] == cores { return }

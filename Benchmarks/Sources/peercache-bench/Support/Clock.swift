@@ -1,18 +1,18 @@
 import ArgumentParser
 import Foundation
 
-/// The clocks of this process.
+/// The wall-clock, monotonic and CPU clocks that the benchmarks read.
 enum Clock {
-    /// Since 1970.
+    /// The wall-clock time in milliseconds since 1970.
     static var milliseconds: UInt64 { read(CLOCK_REALTIME) / 1_000_000 }
 
-    /// Of no fixed beginning.
+    /// The monotonic time, which has an arbitrary origin.
     static var nanoseconds: UInt64 { read(CLOCK_MONOTONIC) }
 
-    /// Of the calling thread on a core.
+    /// The CPU time that the calling thread has used.
     static var usedNanoseconds: UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
 
-    /// Processor time of other processes, in all their threads.
+    /// Returns the total CPU time that all threads of the given processes have used.
     static func processNanoseconds(of processes: [Int32]) throws -> UInt64 {
         try processes.reduce(0) { sum, process in
             var clock = clockid_t()

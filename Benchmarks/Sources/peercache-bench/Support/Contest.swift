@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// Options of all commands that compare operations per thread.
+/// The options of the commands that compare the time per operation and thread.
 struct ContestOptions: ParsableArguments {
     @Flag(help: "Print one JSON object per figure and line.") var json = false
     @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
@@ -41,7 +41,7 @@ struct ContestOptions: ParsableArguments {
         return try Workload(keyCount: keyCount, threads: threadCounts.max() ?? 1, skew: skew, length: length, seed: seed)
     }
 
-    /// Starts the others and fills them; those that were not built are left out.
+    /// Starts and fills the other systems, skipping those that have not been built.
     func start(_ systems: [PeerProgram.System], _ workload: Workload, room: Int) throws -> [PeerProgram] {
         if noPeers { return [] }
         return try systems.compactMap { system in
@@ -56,7 +56,7 @@ struct ContestOptions: ParsableArguments {
     }
 }
 
-/// Ours and the others, in turn.
+/// Runs PeerCache and the other systems alternately and collects their measurements.
 struct Contest {
     private(set) var measurements = Measurements()
     private let countsUsed: Bool
@@ -64,9 +64,9 @@ struct Contest {
 
     init(_ options: ContestOptions) { countsUsed = options.cpuTime }
 
-    /// One turn of each: nanoseconds per operation and thread.
-    /// - Parameter others: each with its name of the operation.
-    /// - Returns: ours.
+    /// Runs one round of each system and records the nanoseconds per operation and thread.
+    /// - Parameter others: The other systems, each with its own name for the operation.
+    /// - Returns: PeerCache's result.
     @discardableResult
     mutating func turn(
         _ metric: String, threads: Int, seconds: Double, others: [(program: PeerProgram, operation: String)],
@@ -88,7 +88,7 @@ struct Contest {
         return own.mean(ofUsed: countsUsed)
     }
 
-    /// One turn of each of two things of ours, on one thread.
+    /// Runs one round of each of two PeerCache variants on a single thread.
     mutating func pair(
         _ metric: String, seconds: Double, ours: @escaping @Sendable (Int) -> (operations: Int, misses: Int),
         peer: (name: String, batch: @Sendable (Int) -> (operations: Int, misses: Int))
@@ -99,7 +99,7 @@ struct Contest {
         measurements.add(metric, one.mean(ofUsed: countsUsed), "ns", peer: (peer.name, other.mean(ofUsed: countsUsed)))
     }
 
-    /// Throughput at several threads over that at one.
+    /// Records the multi-threaded throughput relative to the single-threaded throughput.
     mutating func addScaling(_ metric: String, _ means: [Int: Double]) {
         guard let one = means[1] else { return }
         for (threads, mean) in means.sorted(by: { $0.key < $1.key }) where threads > 1 {

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Runs tasks on an event loop. A caller there neither wakes the loop to send nor is moved to another thread to resume: the situation of a
-/// server whose handlers run on their event loops.
+/// Runs tasks on an event loop, as in a server whose handlers run on their event loops. Such a caller does not have to wake the loop to
+/// send a request, or switch threads to resume.
 final class EventLoopTaskExecutor: TaskExecutor {
     private let eventLoop: any EventLoop
 

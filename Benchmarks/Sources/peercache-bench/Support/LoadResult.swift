@@ -1,18 +1,18 @@
 import Histogram
 
-/// What one run of callers showed.
+/// The throughput and latencies that one run of a load generator measured.
 struct LoadResult: Sendable, Decodable {
     var operations: Int
-    /// Operations per second.
+    /// The number of operations per second.
     var throughput: Double
-    /// Microseconds.
+    /// Latency percentiles in microseconds.
     var p50, p95, p99: Double
-    /// Microseconds; nil: the program that measured does not tell.
+    /// Further latencies in microseconds. They are nil if the load generator does not report them.
     var p90, p999, max: Double?
-    /// Processor time of the answering processes for each operation, in microseconds; nil: not measured.
+    /// The servers' CPU time per operation in microseconds, or nil if it was not measured.
     var answering: Double?
 
-    /// The same with the processor time that the processes used since they had used `before` nanoseconds.
+    /// Returns a copy that includes the servers' CPU time per operation. `before` is their CPU time in nanoseconds at the start of the run.
     func answered(by processes: [Int32], since before: UInt64) throws -> LoadResult {
         var result = self
         if !processes.isEmpty, operations > 0 {
@@ -22,9 +22,9 @@ struct LoadResult: Sendable, Decodable {
     }
 }
 
-/// Latencies of one caller, or of all. A value: a caller's own needs no lock.
+/// A latency histogram for one or more callers. It is a value type, so each caller can record into its own copy without a lock.
 struct Latencies: Sendable, Codable {
-    /// Nanoseconds up to a minute in steps of 1 %: small enough that fifty of them stay in the cache.
+    /// The latencies in nanoseconds, up to one minute, with a precision of 1 %. Fifty histograms of this size fit in the CPU cache.
     private var histogram = Histogram<UInt32>(highestTrackableValue: 60_000_000_000, numberOfSignificantValueDigits: .two)
 
     var count: Int { Int(histogram.totalCount) }

@@ -1,13 +1,13 @@
 import Foundation
 
-/// What a figure was measured on. Sizes, not names.
+/// The hardware and software on which results were measured. It records specifications but nothing that identifies the host.
 struct Machine: Codable {
     var cores: Int
     var cpu: String
     var memoryGiB: Double
     var kernel: String
     var compiler: String
-    /// Programs that were measured against, by name.
+    /// The versions of the systems that PeerCache was compared with, keyed by name.
     var peers: [String: String]
 
     init(peers: [String: String]) {
@@ -25,7 +25,7 @@ struct Machine: Codable {
         return "\(cores) cores (\(cpu)), \(memoryGiB) GiB, \(kernel), Swift \(compiler)\(versions)"
     }
 
-    /// The first line of every report.
+    /// Prints the machine's description, which is the first line of every report.
     static func write(peers: [String: String] = [:], asJSON: Bool) {
         let machine = Machine(peers: peers)
         print(asJSON ? Report.encoded(["machine": machine]) : machine.description)

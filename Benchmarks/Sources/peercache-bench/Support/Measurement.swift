@@ -1,25 +1,25 @@
 import Foundation
 
-/// One figure, measured once per round; perhaps next to a peer's figure of the same rounds.
+/// The values of one metric, one per round. It can also hold another system's values from the same rounds for comparison.
 struct Measurement {
-    /// Dotted and stable, for example `rpc.get.50.global.throughput`.
+    /// The stable, dotted name of the metric, for example `rpc.get.50.global.throughput`.
     var metric: String
     var unit: String
     var values: [Double] = []
-    /// What it is compared with, for example `redis GET`.
+    /// The system that the metric is compared with, for example `redis GET`.
     var peer: String?
     var peerValues: [Double] = []
 
-    /// Value divided by the peer's value of the same round.
+    /// The ratio of each value to the other system's value from the same round.
     var ratios: [Double] { zip(values, peerValues).filter { $0.1 > 0 }.map { $0.0 / $0.1 } }
 }
 
-/// Measurements in the order in which they first came.
+/// The measurements of a benchmark, in the order in which they were first added.
 struct Measurements {
     private(set) var all: [Measurement] = []
     private var positions: [String: Int] = [:]
 
-    /// Adds one round's value. A metric that is compared with several peers has a line for each.
+    /// Adds one round's value. A metric that is compared with several systems gets a separate line for each of them.
     mutating func add(_ metric: String, _ value: Double, _ unit: String, peer: (name: String, value: Double)? = nil) {
         let line = peer.map { "\(metric) \($0.name)" } ?? metric
         let position = positions[line] ?? all.count
@@ -33,7 +33,7 @@ struct Measurements {
 }
 
 extension [Double] {
-    /// NaN when empty.
+    /// The median, or NaN if the array is empty.
     var median: Double {
         if isEmpty { return .nan }
         let sorted = sorted(), middle = count / 2

@@ -1,7 +1,8 @@
 import ArgumentParser
 import Foundation
 
-/// One of the programs that `Benchmarks/Peers/build` makes: another cache, filled with the same keys, that does the same work when told to.
+/// Drives one of the programs that `Benchmarks/Peers/build` produces. Each fills another cache library with the same keys and runs the same
+/// operations on request.
 final class PeerProgram {
     enum System: String, CaseIterable {
         case groupcache, fastcache
@@ -13,11 +14,11 @@ final class PeerProgram {
 
     var processIdentifier: Int32 { process.processIdentifier }
 
-    /// Where the programs are.
+    /// The directory that contains the built programs.
     static let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../../Peers/.build").standardized.path
 
-    /// Starts the program and waits until it has filled its cache; nil when it was not built.
-    /// - Parameter room: entries that the cache may hold.
+    /// Starts the program and waits until it has filled its cache. Returns nil if the program has not been built.
+    /// - Parameter room: The cache's capacity in entries.
     init?(_ system: System, _ workload: Workload, valueBytes: Int, room: Int) throws {
         let isJava = system == .caffeine, folder = Self.folder
         guard FileManager.default.fileExists(atPath: folder + (isJava ? "/CaffeinePeer.class" : "/go-peer")) else { return nil }
@@ -37,7 +38,7 @@ final class PeerProgram {
         var misses: Int
     }
 
-    /// Blocks.
+    /// Runs an operation in the program and blocks until it reports the result.
     func run(_ operation: String, threads: Int, seconds: Double) throws -> ThreadResult {
         try process.send("\(operation) \(threads) \(seconds)")
         let answer = try process.answer(Answer.self)
@@ -45,17 +46,17 @@ final class PeerProgram {
             nanoseconds: answer.nanoseconds, used: answer.used, operations: answer.operations, misses: answer.misses)
     }
 
-    /// Redis and Valkey as the build chose them come before those that are installed, in this process and its children.
+    /// Puts the Redis and Valkey versions that the build selected ahead of the installed ones in `PATH`, for this process and its children.
     static func preferChosenServers() {
         setenv("PATH", "\(folder)/bin:\(ProcessInfo.processInfo.environment["PATH"] ?? "/usr/bin:/bin")", 1)
     }
 
-    /// In tables.
+    /// Returns the name under which the system appears in result tables.
     func name(of operation: String) -> String { operation == "typed" ? "\(system.rawValue) ProtoSink" : system.rawValue }
 
     func stop() { process.stop() }
 
-    /// Versions by name, as the build noted them.
+    /// The version of each system, as recorded by the build.
     static var versions: [String: String] {
         guard let data = FileManager.default.contents(atPath: folder + "/versions.json") else { return [:] }
         return (try? JSONDecoder().decode([String: String].self, from: data)) ?? [:]

@@ -2,24 +2,24 @@ import CBenchSystem
 import Foundation
 import Synchronization
 
-/// What a run of threads showed.
+/// The timings and counts of one multi-threaded run.
 struct ThreadResult {
-    /// Per operation, of each thread.
+    /// Each thread's elapsed time per operation.
     var nanoseconds: [Double]
-    /// The same by the threads' own clocks, which stand still while a thread waits for a lock or a core.
+    /// Each thread's CPU time per operation, which excludes time spent waiting for a lock or a core.
     var used: [Double]
     var operations = 0
-    /// Operations that found nothing.
+    /// The number of operations that did not find their key.
     var misses = 0
 
-    /// Mean over the threads.
+    /// Returns the mean over all threads of the CPU time if `ofUsed` is true, or of the elapsed time otherwise.
     func mean(ofUsed: Bool) -> Double { (ofUsed ? used : nanoseconds).reduce(0, +) / Double(max(1, nanoseconds.count)) }
 }
 
-/// Threads that repeat something for a time, each on a core of its own.
+/// Runs a benchmark loop for a fixed time on several threads, each pinned to its own core.
 enum PinnedThreads {
-    /// - Parameter batch: does the operations of one batch of the thread with this number; returns how many they were and how many of them
-    ///   found nothing.
+    /// - Parameter batch: Runs one batch of operations for the thread with the given index, and returns the numbers of operations and
+    ///   misses.
     static func run(
         _ threads: Int, seconds: Double, batch: @escaping @Sendable (Int) -> (operations: Int, misses: Int)
     ) async -> ThreadResult {
@@ -46,7 +46,7 @@ enum PinnedThreads {
         }
     }
 
-    /// Where threads begin together and add up what they did.
+    /// A barrier that starts the threads together and collects their results.
     private final class Meeting: Sendable {
         private let threads: Int
         private let arrived = Atomic<Int>(0)
@@ -58,13 +58,13 @@ enum PinnedThreads {
             result = Mutex((ThreadResult(nanoseconds: zeros, used: zeros), threads))
         }
 
-        /// Returns when all have arrived.
+        /// Spins until all threads have arrived.
         func arrive() {
             arrived.add(1, ordering: .relaxed)
             while arrived.load(ordering: .relaxed) < threads { sched_yield() }
         }
 
-        /// - Returns: the result, for the last to leave.
+        /// Records one thread's result. Returns the combined result to the last thread that finishes, and nil to the others.
         func leave(_ thread: Int, _ nanoseconds: UInt64, _ used: UInt64, _ operations: Int, _ misses: Int) -> ThreadResult? {
             result.withLock { result in
                 result.sum.nanoseconds[thread] = Double(nanoseconds) / Double(max(1, operations))
@@ -77,7 +77,7 @@ enum PinnedThreads {
         }
     }
 
-    /// From the last core down: interrupts like the first ones.
+    /// Assigns cores from the last one downwards, because interrupts tend to be handled on the first ones.
     static func core(of thread: Int) -> Int {
         let cores = ProcessInfo.processInfo.activeProcessorCount
         return cores - 1 - thread % cores

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Prints measurements: a table for people, or one JSON object per line.
+/// Prints measurements as a human-readable table or as one JSON object per line.
 enum Report {
     static func write(_ measurements: Measurements, asJSON: Bool) {
         if asJSON {
@@ -10,7 +10,7 @@ enum Report {
         }
     }
 
-    /// Progress goes to standard error, so that standard output holds the result alone.
+    /// Writes a progress message to standard error, so that standard output contains only the results.
     static func progress(_ text: String) { FileHandle.standardError.write(Data((text + "\n").utf8)) }
 
     // MARK: JSON
@@ -47,7 +47,7 @@ enum Report {
         return encoded(line)
     }
 
-    /// One object on one line.
+    /// Encodes a value as a single line of JSON.
     static func encoded(_ value: some Encodable) -> String {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
@@ -79,26 +79,26 @@ enum Report {
         }
     }
 
-    /// The same table in Markdown.
-    /// - Parameter rows: headings first.
+    /// Formats a table in Markdown.
+    /// - Parameter rows: The rows of the table, starting with the headings.
     static func markdown(_ rows: [[String]]) -> String {
         let shown = filled(rows)
         let rule = shown[0].map { isText($0) ? "---" : "---:" }
         return ([shown[0], rule] + shown.dropFirst()).map { "| \($0.joined(separator: " | ")) |\n" }.joined()
     }
 
-    /// Without the columns that are empty in all rows.
+    /// Removes the columns that are empty in every row.
     private static func filled(_ rows: [[String]]) -> [[String]] {
         let columns = rows[0].indices.filter { column in rows.dropFirst().contains { !$0[column].isEmpty } }
         return rows.map { row in columns.map { row[$0] } }
     }
 
-    /// Columns of words stand left, columns of numbers right.
+    /// Returns whether a column contains text, which is left-aligned. Numbers are right-aligned.
     private static func isText(_ heading: String) -> Bool { ["metric", "operation", "unit", "other", "compared with"].contains(heading) }
 
     private static func spread(_ values: [Double]) -> String { spread(values.min(), values.max()) }
 
-    /// Nothing of a single value.
+    /// Formats a range, or returns an empty string if there is only one distinct value.
     static func spread(_ min: Double?, _ max: Double?) -> String {
         guard let min, let max, min < max else { return "" }
         return "\(text(min))–\(text(max))"

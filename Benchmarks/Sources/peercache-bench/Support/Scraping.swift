@@ -3,13 +3,14 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// With the variable `PEERCACHE_BENCH_SCRAPED` set, peers have an admin port, and somebody asks for `/metrics` once a second: to see what that costs.
+/// Adds the overhead of metrics scraping to a benchmark. If `PEERCACHE_BENCH_SCRAPED` is set, each peer opens an admin port, and a task
+/// requests `/metrics` once per second.
 enum Scraping {
     static var admin: CachePeerConfiguration.Admin? {
         ProcessInfo.processInfo.environment["PEERCACHE_BENCH_SCRAPED"] == nil ? nil : .init(port: 0)
     }
 
-    /// Goes on as long as there is the peer.
+    /// Starts scraping the peer, and continues until the peer is deallocated.
     static func begin(_ peer: CachePeer) {
         guard admin != nil else { return }
         Task { [weak peer] in
@@ -21,7 +22,7 @@ enum Scraping {
                 ).get()
                 let request = ByteBuffer(string: "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
                 try? await channel?.writeAndFlush(request)
-                try? await channel?.closeFuture.get()  // the server closes when all is sent
+                try? await channel?.closeFuture.get()  // The server closes the connection after sending the response.
             }
         }
     }

@@ -1,31 +1,31 @@
 import ArgumentParser
 import Foundation
 
-/// A process that answers at a port of 127.0.0.1.
+/// A process that listens on a port of 127.0.0.1.
 protocol ListeningProcess {
     var port: Int { get }
     var processIdentifier: Int32 { get }
     func stop()
 }
 
-/// A server program of our own on a free port, that ends with this process, however that one ends.
+/// An external server that the benchmark starts on a free port. It never outlives this process, even after a crash.
 final class ServerProcess: ListeningProcess {
     let port: Int
     let processIdentifier: Int32
     private let shell: ChildProcess
 
-    /// Keeps nothing on disk. A replica writes what it gets from its server into its folder.
+    /// Starts a Redis server without persistence. It still needs a directory, because a replica writes the data from its primary there.
     static func redis(_ options: String = "", system: RedisRun.System = .redis) throws -> ServerProcess {
         try ServerProcess("\(system)-server --port PORT --bind 127.0.0.1 --dir FOLDER --save '' --appendonly no \(options)")
     }
 
-    /// - Parameter command: a shell's command with `PORT` where the port belongs, `OTHER` for another one, and `FOLDER` for an empty folder
-    ///   that goes with the server.
+    /// - Parameter command: The shell command that starts the server. `PORT` is replaced with the port, `OTHER` with a second free port,
+    ///   and `FOLDER` with an empty directory that is deleted along with the server.
     init(_ command: String) throws {
         port = try Self.freePort()
         let command = command.replacing("PORT", with: "\(port)").replacing("OTHER", with: "\(try Self.freePort())")
             .replacing("FOLDER", with: "\"$folder\"")
-        // The shell stays until its input closes, also after an interrupt, and takes the server with it.
+        // The shell ignores interrupts and waits for its input to close. It then kills the server and cleans up.
         shell = try ChildProcess(
             "/bin/sh",
             [
@@ -46,7 +46,7 @@ final class ServerProcess: ListeningProcess {
 
     func stop() { shell.stop() }
 
-    /// A port that the kernel chose. Free again when this returns, and not given to anybody else soon.
+    /// Returns a port that the kernel picked. The port is free again on return, and the kernel is unlikely to reuse it soon.
     private static func freePort() throws -> Int {
         let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(descriptor) }
@@ -62,7 +62,7 @@ final class ServerProcess: ListeningProcess {
     }
 }
 
-/// A connection to a server with a protocol of lines. Blocks.
+/// A blocking connection to a server that speaks a line-based protocol.
 struct TextConnection {
     private let descriptor: Int32
 
@@ -91,7 +91,7 @@ struct TextConnection {
         }
     }
 
-    /// Everything until `text` came last.
+    /// Reads until the received data ends with `text`, and returns all of it.
     func receive(until text: String) throws -> String {
         var received: [UInt8] = [], part = [UInt8](repeating: 0, count: 65_536)
         while !received.suffix(text.utf8.count).elementsEqual(text.utf8) {
@@ -102,7 +102,7 @@ struct TextConnection {
         return String(decoding: received, as: UTF8.self)
     }
 
-    /// Reads and forgets so many bytes.
+    /// Reads and discards `count` bytes.
     func skip(_ count: Int) throws {
         var left = count, part = [UInt8](repeating: 0, count: 65_536)
         while left > 0 {

@@ -1,28 +1,28 @@
 import Foundation
 
-/// Keys and the order in which threads ask for them, the same for all systems of a run.
+/// The keys and the order in which each thread requests them. All systems in a run use the same workload.
 final class Workload: Sendable {
     static let keyBytes = 17
 
     let keyCount: Int
-    /// One for each thread.
+    /// The request sequence of each thread.
     let threads: [ThreadWork]
     private let folder: URL
 
-    /// By Zipf's law.
+    /// Creates a workload whose keys follow a Zipf distribution.
     /// - Parameters:
-    ///   - skew: the exponent; 0: each key equally often.
-    ///   - length: numbers until a thread's sequence begins again.
+    ///   - skew: The Zipf exponent. With 0, all keys are equally likely.
+    ///   - length: The number of requests after which a thread's sequence repeats.
     convenience init(keyCount: Int, threads: Int, skew: Double, length: Int, seed: UInt64) throws {
         var random = SplitMix(state: seed)
-        // Ranks are spread over the numbers: neighbours in memory are not equally popular.
+        // Assign ranks randomly, so that keys that are adjacent in memory do not have similar popularity.
         let numbers = Array(0..<UInt32(keyCount)).shuffled(using: &random)
         let zipf = Zipf(count: keyCount, skew: skew)
         try self.init(
             keyCount: keyCount, sequences: (0..<threads).map { _ in (0..<length).map { _ in numbers[zipf.rank(using: &random)] } })
     }
 
-    /// Each thread goes round a part of the keys that is its own.
+    /// Creates a workload in which each thread cycles through its own share of the keys.
     static func cyclic(keyCount: Int, threads: Int) throws -> Workload {
         let part = keyCount / threads
         return try Workload(keyCount: keyCount, sequences: (0..<threads).map { Array(UInt32($0 * part)..<UInt32(($0 + 1) * part)) })
@@ -41,23 +41,23 @@ final class Workload: Sendable {
 
     deinit { try? FileManager.default.removeItem(at: folder) }
 
-    /// Files with the threads' sequences, for programs in other languages.
+    /// The paths of the files that contain the threads' sequences, for benchmark programs in other languages.
     var files: [String] { threads.indices.map(file) }
 
     private func file(_ thread: Int) -> String { folder.appending(path: "sequence-\(thread)").path }
 
-    /// The key with a number: 17 bytes.
+    /// Returns the 17-byte key with the given number.
     static func key(_ number: Int) -> String {
         let digits = String(number)
         return "key:" + String(repeating: "0", count: 13 - digits.count) + digits
     }
 
-    /// A value that no system can store in less.
+    /// Returns a value of varying bytes, so that no system can store it in a more compact form.
     static func value(bytes: Int) -> [UInt8] { (0..<bytes).map { UInt8(truncatingIfNeeded: $0 | 1) } }
 }
 
-/// Where one thread is in its sequence. Used by one thread at a time: `@unchecked Sendable` is safe because threads are started and joined
-/// around each use.
+/// One thread's request sequence and its position in it. `@unchecked Sendable` is safe because only one thread uses it at a time, and
+/// threads are started and joined around each use.
 final class ThreadWork: @unchecked Sendable {
     static let batch = 1024
 
@@ -66,7 +66,7 @@ final class ThreadWork: @unchecked Sendable {
 
     init(sequence: [UInt32]) { self.sequence = sequence }
 
-    /// Calls `body` with the next numbers.
+    /// Calls `body` with the next batch of key numbers.
     func next<Result>(_ body: (UnsafeBufferPointer<UInt32>) -> Result) -> Result {
         if position + Self.batch > sequence.count { position = 0 }
         defer { position += Self.batch }
@@ -74,15 +74,16 @@ final class ThreadWork: @unchecked Sendable {
     }
 }
 
-/// Bytes of all keys, by number, in memory of their own: each thread has one, so that threads share no key.
-final class KeyBytes: @unchecked Sendable {  // written once, here
+/// The bytes of all keys, indexed by key number. Each thread has its own copy, so that threads share no key memory. `@unchecked Sendable`
+/// is safe because the bytes are written only in the initializer.
+final class KeyBytes: @unchecked Sendable {
     let all: UnsafeBufferPointer<UnsafeRawBufferPointer>
     private let storage: UnsafeMutableRawPointer
-    private static let stride = 24  // what an allocator gives for 17
+    private static let stride = 24  // This is the size that an allocator would use for 17 bytes.
 
     convenience init(count: Int) { self.init((0..<count).lazy.map { Array(Workload.key($0).utf8) }, count: count) }
 
-    /// As many keys of 17 bytes.
+    /// Copies `count` keys of 17 bytes each.
     init(_ texts: some Sequence<[UInt8]>, count: Int) {
         storage = .allocate(byteCount: count * Self.stride, alignment: 8)
         let keys = UnsafeMutableBufferPointer<UnsafeRawBufferPointer>.allocate(capacity: count)
@@ -100,7 +101,7 @@ final class KeyBytes: @unchecked Sendable {  // written once, here
     }
 }
 
-/// Draws ranks by Zipf's law, exactly.
+/// An exact Zipf distribution from which workloads draw key ranks.
 struct Zipf {
     private let cumulative: [Double]
 
@@ -112,7 +113,7 @@ struct Zipf {
         }
     }
 
-    /// 0..<count; 0 is drawn most often.
+    /// Draws a rank in `0..<count`. Rank 0 is the most frequent.
     func rank(using random: inout SplitMix) -> Int {
         let wanted = Double(random.next() >> 11) / Double(1 << 53) * (cumulative.last ?? 0)
         var low = 0, high = cumulative.count - 1
@@ -124,7 +125,7 @@ struct Zipf {
     }
 }
 
-/// A seeded generator.
+/// A seeded SplitMix64 random number generator, which makes workloads reproducible.
 struct SplitMix: RandomNumberGenerator {
     var state: UInt64
 

@@ -3,7 +3,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 
-/// Keys spread over three processes, next to a Redis Cluster of three masters.
+/// Compares a cluster of three peer processes with a Redis Cluster of three masters.
 struct ThreeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "three",
@@ -57,7 +57,7 @@ struct ThreeCommand: AsyncParsableCommand {
             try await waitUntil("the three processes become one cluster", seconds: 10) {
                 observer.peer.readiness.isReady && observer.peer.snapshot().memberCount == 3
             }
-            try await Task.sleep(for: .milliseconds(1_000))  // all place keys alike by then
+            try await Task.sleep(for: .milliseconds(1_000))  // Allow time for the peers to agree on the placement.
             try await measure(observer, children, redis, into: &measurements)
         } catch {
             running.cancel()
@@ -94,12 +94,12 @@ struct ThreeCommand: AsyncParsableCommand {
         }
     }
 
-    /// All processes at the same time, each with its share of the callers.
+    /// Runs the load in all child processes at once, each with its share of the callers.
     private func embedded(_ order: RpcPeerOrder, callers: Int, _ children: [ChildProcess]) throws -> LoadResult {
         for (number, child) in children.enumerated() {
             var order = order
             order.callers = max(1, (callers + number) / children.count)
-            order.round += 1000 * number  // other keys in each
+            order.round += 1000 * number  // Give each process a different key sequence.
             try child.send(Report.encoded(order))
         }
         var all: TimedLatencies?

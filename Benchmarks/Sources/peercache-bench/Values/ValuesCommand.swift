@@ -3,7 +3,7 @@ import Foundation
 import NIOCore
 import PeerCache
 
-/// Gets of small and large values, next to redis-benchmark.
+/// Measures gets of small and large values, compared with Redis.
 struct ValuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "values",
@@ -29,7 +29,7 @@ struct ValuesCommand: AsyncParsableCommand {
         }
     }
 
-    /// 64 MiB in all, at most so many.
+    /// The maximum number of keys. Larger values use fewer keys, so that they total about 64 MiB.
     private static let keysMax = 1000
     private static func keys(_ size: Int) -> Int { max(8, min(keysMax, (64 << 20) / size)) }
     private static let small = 100
@@ -57,7 +57,7 @@ struct ValuesCommand: AsyncParsableCommand {
         Report.write(measurements, asJSON: json)
     }
 
-    /// A load of the cluster's first keys, filled, or of its last ones.
+    /// Stores values of `size` bytes under the given keys and returns a load generator for them.
     private func load(_ cluster: RpcCluster, _ keys: some Sequence<String>, _ size: Int) async throws -> RpcLoad {
         let load = RpcLoad(
             cache: cluster.cache, keys: Array(keys), eventLoops: cluster.eventLoops, value: ByteBuffer(repeating: 0x78, count: size),
