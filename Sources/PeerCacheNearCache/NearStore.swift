@@ -202,7 +202,10 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// memory until they are swept or evicted. The watermark never decreases.
     package func raiseCacheFloor(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
-        cacheFloors[Int(cache)].max(stamp.clock, ordering: .relaxed)
+        // `Atomic.max` is not used because it compares as signed, so it would ignore the highest stamp.
+        let floor = cacheFloors + Int(cache)
+        var seen = floor.pointee.load(ordering: .relaxed)
+        while seen < stamp.clock { seen = floor.pointee.compareExchange(expected: seen, desired: stamp.clock, ordering: .relaxed).original }
     }
 
     // MARK: Shards
