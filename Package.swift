@@ -126,33 +126,47 @@ let testSupport: [Target] = [
     .target(
         name: "PeerCacheTestRuntime", dependencies: ["PeerCacheTransport", nio("NIOCore"), product("HeapModule", of: "swift-collections")]),
 ]
-for target in testSupport { target.path = "Tests/Support/\(target.name)" }
 
-let tests: [Target] = [
-    .testTarget(name: "PeerCacheCoreTests", dependencies: ["PeerCacheTestTools", "WireSamples"]),
-    .testTarget(name: "PeerCacheStoreTests", dependencies: ["WireSamples", "PeerCacheTestTools", "CAllocationCounter"]),
-    .testTarget(name: "PeerCacheMembershipTests", dependencies: ["PeerCacheSimulation", "CAllocationCounter"]),
-    .testTarget(name: "PeerCacheProtocolTests", dependencies: ["PeerCacheSimulation", "WireSamples", "CAllocationCounter"]),
-    .testTarget(name: "PeerCacheNearCacheTests", dependencies: ["PeerCacheNearCache", "PeerCacheTestTools", "CAllocationCounter"]),
-    .testTarget(name: "PeerCacheSimulationTests", dependencies: ["PeerCacheSimulation", "WireSamples"]),
-    .testTarget(
-        name: "PeerCacheTransportTests", dependencies: ["PeerCacheTransport", "PeerCacheTestTools", "WireSamples", "CTestResolver"]),
-    .testTarget(
-        name: "PeerCacheTests",
-        dependencies: [
-            "PeerCacheTesting", "PeerCacheTestRuntime", "WireSamples", "CAllocationCounter", metricsTestKit,
-            product("InMemoryTracing", of: "swift-distributed-tracing", trait: "Tracing"),
-        ]),
-    .testTarget(name: "PeerCacheRedisTests", dependencies: ["PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")]),
-    .testTarget(name: "PeerCacheHummingbirdTests", dependencies: ["PeerCacheHummingbird", "PeerCacheTesting", nio("NIOEmbedded")]),
-    .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node"]),
+// These helpers are test targets, because they import Swift Testing and the library's internals.
+let testHelpers: [Target] = [
+    .testTarget(name: "PeerCacheTestTraits", dependencies: ["PeerCacheTestRuntime"]),
+    .testTarget(name: "PeerCacheTestSupport", dependencies: ["PeerCacheTesting", "PeerCacheTestRuntime", "WireSamples"]),
+]
+for target in testSupport + testHelpers { target.path = "Tests/Support/\(target.name)" }
+
+func tests(of module: String, _ dependencies: Target.Dependency...) -> Target {
+    .testTarget(name: "\(module)Tests", dependencies: [.target(name: module), "PeerCacheTestTraits"] + dependencies)
+}
+
+let testTargets: [Target] = [
+    tests(of: "PeerCacheCore", "PeerCacheTestTools", "WireSamples"),
+    tests(of: "PeerCacheStore", "WireSamples", "PeerCacheTestTools", "CAllocationCounter"),
+    tests(of: "PeerCacheMembership", "PeerCacheSimulation", "CAllocationCounter"),
+    tests(of: "PeerCacheProtocol", "PeerCacheSimulation", "WireSamples", "CAllocationCounter"),
+    tests(of: "PeerCacheNearCache", "PeerCacheTestTools", "CAllocationCounter"),
+    tests(of: "PeerCacheSimulation", "WireSamples"),
+    tests(of: "PeerCacheTransport", "PeerCacheTestTools", "WireSamples", "CTestResolver"),
+    tests(of: "PeerCacheMessagePack", "PeerCacheTestSupport"),
+    tests(of: "PeerCacheRedisClient", "PeerCacheTestSupport"),
+    tests(of: "PeerCacheRPC", "PeerCacheTestSupport", product("InMemoryTracing", of: "swift-distributed-tracing", trait: "Tracing")),
+    tests(of: "PeerCacheEngine", "PeerCacheTestSupport", "CAllocationCounter"),
+    tests(of: "PeerCacheTier", "PeerCacheTestSupport"),
+    tests(of: "PeerCacheRegions", "PeerCacheTestSupport"),
+    tests(of: "PeerCacheQuorum", "PeerCacheTestSupport"),
+    tests(of: "PeerCacheAdmin", "PeerCacheTestSupport"),
+    tests(of: "PeerCache", "PeerCacheTestSupport", "CAllocationCounter", metricsTestKit),
+    tests(of: "PeerCacheTesting", "PeerCacheTestSupport"),
+    tests(of: "PeerCacheRedis", "PeerCacheTesting", nio("NIOEmbedded")),
+    tests(of: "PeerCacheHummingbird", "PeerCacheTesting", nio("NIOEmbedded")),
+    .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node", "PeerCacheTestTraits"]),
     // Programs written against released revisions. Like users' code, they see only the public API and get no special settings.
     .testTarget(
-        name: "PeerCacheReleasedTests", dependencies: ["PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTesting", metricsTestKit],
+        name: "PeerCacheReleasedTests",
+        dependencies: ["PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTesting", "PeerCacheTestTraits", metricsTestKit],
         packageAccess: false),
 ]
 
-package.targets = cTargets + pureModules + modules + testSupport + tests
+package.targets = cTargets + pureModules + modules + testSupport + testHelpers + testTargets
 
 // With `NonisolatedNonsendingByDefault`, an async function stays on its caller's executor, so a cache hit needs no thread hop.
 let features = ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]

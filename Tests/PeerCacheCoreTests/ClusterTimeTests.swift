@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests how peers keep the cluster time and resolve disagreements about it.
-@Suite struct ClusterTimeTests {
+@Suite(.parallel) struct ClusterTimeTests {
     private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
 
     /// A simulated peer, with the number of members that it believes share its time. After a pause, that number is too high at first.

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests that the hybrid logical clock is monotonic and rejects readings that are too far ahead.
-@Suite struct HybridLogicalClockTests {
+@Suite(.parallel) struct HybridLogicalClockTests {
     @Test func readingsIncreaseWhenWallClockStopsOrMovesBackwards() {
         var clock = HybridLogicalClock()
         var before = clock.tick(wallMilliseconds: 1000)

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests how `Jitter` shortens TTLs.
-@Suite struct JitterTests {
+@Suite(.parallel) struct JitterTests {
     @Test func shortenedTTLsAreSpreadEvenlyWithinShare() {
         let ttl = Duration.seconds(1000), jitter = Jitter(0.1)
         let lives = (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) }

@@ -3,9 +3,10 @@ import Hummingbird
 import PeerCache
 import PeerCacheHummingbird
 import Testing
+import PeerCacheTestTraits
 
 /// Checks that the driver behaves as Hummingbird's own driver tests expect, and that all instances share its values.
-@Suite(.timeLimit(.minutes(2))) struct PersistDriverTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct PersistDriverTests {
     private struct User: Codable, Equatable { var name: String }
 
     private func withDrivers(_ body: (any PersistDriver, any PersistDriver) async throws -> Void) async throws {

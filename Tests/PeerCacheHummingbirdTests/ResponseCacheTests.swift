@@ -9,9 +9,10 @@ import PeerCacheStore
 import Testing
 
 @testable import PeerCacheHummingbird
+import PeerCacheTestTraits
 
 /// Tests the shared response cache. Each simulated instance is a router with the middleware and its own peer.
-@Suite(.timeLimit(.minutes(2))) struct ResponseCacheTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct ResponseCacheTests {
     private typealias Handler = @Sendable (Request, BasicRequestContext) async throws -> Response
 
     /// Runs `body` with `count` instances that serve all paths with the same handler.

@@ -9,9 +9,10 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+import PeerCacheTestTraits
 
 /// A session ID is a credential. These tests check that the driver hashes IDs, and stays compatible with versions that did not.
-@Suite(.timeLimit(.minutes(2))) struct SessionKeyTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct SessionKeyTests {
     /// Imitates the driver of earlier versions, which stores values under their plain keys.
     private struct EarlierDriver {
         let cache: ByteCache

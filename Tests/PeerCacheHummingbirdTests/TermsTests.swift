@@ -6,9 +6,10 @@ import PeerCache
 import Testing
 
 @testable import PeerCacheHummingbird
+import PeerCacheTestTraits
 
 /// Tests which responses may be cached, for which clients and for how long.
-struct TermsTests {
+@Suite(.realTime) struct TermsTests {
     private func terms(
         _ control: String?, status: HTTPResponse.Status = .ok, _ more: HTTPFields = [:], request: HTTPFields = [:], ttl: Duration? = nil
     ) throws -> Terms? {

@@ -1,9 +1,10 @@
 import CAllocationCounter
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Checks that a ping without updates, which is the most frequent message, is handled without allocating.
-@Suite struct GossipAllocationTests {
+@Suite(.parallel) struct GossipAllocationTests {
     static let isCounting = peercache_test_allocations() >= 0
     /// Debug builds allocate for the values that unspecialized generic functions work on.
     #if DEBUG

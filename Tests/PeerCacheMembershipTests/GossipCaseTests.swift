@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Tests crash votes (Membership.md, "Crashes"). The machine under test has ID 5, and the connection to member 7 breaks.
-@Suite struct GossipCaseTests {
+@Suite(.parallel) struct GossipCaseTests {
     private let peer = GossipBench.record(7)
 
     private func bench(_ others: [UInt64]) throws -> (GossipBench, [UInt64: ConnectionID]) {

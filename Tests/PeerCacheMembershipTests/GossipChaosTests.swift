@@ -1,8 +1,9 @@
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
 /// Injects random faults for about a minute, and then checks that all peers converge on one view.
-@Suite struct GossipChaosTests {
+@Suite(.parallel) struct GossipChaosTests {
     @Test(arguments: (1...12) as ClosedRange<UInt64>) func clusterConvergesAfterRandomFaults(seed: UInt64) throws {
         let addresses = (1...8).map(GossipNetwork.address)
         var random = SeededRandom(seed: seed &* 7919)

@@ -1,8 +1,9 @@
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Tests whole clusters on ``GossipNetwork``. Each failure message includes the seed that reproduces it.
-@Suite struct GossipClusterTests {
+@Suite(.parallel) struct GossipClusterTests {
     static let addresses = (1...40).map(GossipNetwork.address)
 
     private func cluster(_ count: Int, seed: UInt64) throws -> GossipNetwork {

@@ -3,9 +3,10 @@ import PeerCacheMembership
 
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
 /// Tests duplicate connections, redialling and dial limits. The machine under test has ID 5.
-@Suite struct GossipConnectionTests {
+@Suite(.parallel) struct GossipConnectionTests {
     private let peer = GossipBench.record(7)  // Its ID is above 5, so the machine dials it without delay.
 
     @Test func newMemberIsAnnouncedAndSynced() throws {

@@ -3,9 +3,10 @@ import PeerCacheMembership
 import PeerCacheSimulation
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
 /// Tests precedence, refutation, purging and invalid messages. The machine under test has ID 5, and member 3 sends it updates about 7.
-@Suite struct GossipMergeTests {
+@Suite(.parallel) struct GossipMergeTests {
     private let teller = GossipBench.id(3)
 
     private func heard(_ bench: GossipBench, _ members: [Member], on connection: ConnectionID) -> [GossipMachine.Effect] {

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Tests both sides of the observer protocol. The machine under test has ID 5, 3 is a member, and 20 is an observer.
-@Suite struct GossipObserverTests {
+@Suite(.parallel) struct GossipObserverTests {
     private let peer = GossipBench.record(3)
     private let observer = GossipBench.id(20)
     private let connection = GossipMachine.inbound(99)

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Tests probes and suspicions (Membership.md, "Silence"). The machine under test has ID 5.
-@Suite struct GossipProbeTests {
+@Suite(.parallel) struct GossipProbeTests {
     private let peer = GossipBench.record(7)
 
     /// Returns a bench with connected members, after the address checks and the initial gossip have finished.

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Tests discovery, full syncs, leaving, address reuse, retries and validation. The machine under test has ID 5.
-@Suite struct GossipProtocolTests {
+@Suite(.parallel) struct GossipProtocolTests {
     private let peer = GossipBench.record(7)
 
     // MARK: Discovery

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheMembership
 import Testing
+import PeerCacheTestTraits
 
 /// Tests when a peer that knows no other members may assume that it is alone.
-@Suite struct GossipSolitudeTests {
+@Suite(.parallel) struct GossipSolitudeTests {
     private let seeds = (20..<23).map(GossipNetwork.address)
 
     @Test func peerIsAloneAfterTryingAllAddresses() throws {

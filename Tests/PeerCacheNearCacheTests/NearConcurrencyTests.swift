@@ -4,9 +4,10 @@ import PeerCacheCore
 import PeerCacheTestTools
 import Synchronization
 import Testing
+import PeerCacheTestTraits
 
 /// Tests the near cache's thread safety, its reentrancy from `deinit`, and that hits do not allocate.
-@Suite struct NearConcurrencyTests {
+@Suite(.realTime) struct NearConcurrencyTests {
     /// An object that calls the store from its `deinit`. This would deadlock if the store released it under a lock.
     final class Caller: Sendable {
         let store: NearStore, hash: UInt64, calls: Tracked.Count

@@ -2,10 +2,11 @@ import PeerCacheNearCache
 import PeerCacheCore
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
 /// Runs random operations against both the store and a dictionary that never evicts. The store may miss if an eviction could explain it,
 /// but it must never return a wrong value.
-@Suite struct NearModelTests {
+@Suite(.realTime) struct NearModelTests {
     struct Held {
         var value: Int, stamp: UInt64, expires: UInt64
     }

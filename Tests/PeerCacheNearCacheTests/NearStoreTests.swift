@@ -1,9 +1,10 @@
 import PeerCacheNearCache
 import PeerCacheCore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests the near cache's lookups, invalidation and eviction on a single thread.
-@Suite struct NearStoreTests {
+@Suite(.realTime) struct NearStoreTests {
     @Test func entryIsFoundUntilItExpires() {
         let near = Near()
         #expect(near.insert("k", 5, stamp: 3, expires: 100) == .stored)

@@ -7,9 +7,10 @@ import PeerCache
 import Testing
 
 @testable import peercache_node
+import PeerCacheTestTraits
 
 /// Tests how `peercache-node` turns its options into a configuration.
-struct NodeSettingsTests {
+@Suite(.parallel) struct NodeSettingsTests {
     private func settings(_ options: [String: String], _ environment: [String: String] = [:]) -> Settings {
         Settings(ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: environment)), options: options)
     }

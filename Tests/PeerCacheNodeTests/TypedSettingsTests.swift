@@ -8,9 +8,10 @@ import Testing
 
 @testable import PeerCache
 @testable import peercache_node
+import PeerCacheTestTraits
 
 /// Checks that common spellings and editor artifacts in settings either work as intended or produce a message that names the cause.
-final class TypedSettingsTests {
+@Suite(.parallel) final class TypedSettingsTests {
     private static let secret = "0123456789abcdef0123456789abcdef"
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
     private let recorder = Recorder()

@@ -2,6 +2,7 @@ import Foundation
 import NIOCore
 import PeerCache
 import Testing
+import PeerCacheTestTraits
 
 private struct Article: Codable, Sendable, Hashable {
     var id: Int
@@ -38,7 +39,7 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
 }
 
 /// Checks the released API for reading and writing caches.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedCacheTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedCacheTests {
     @Test func readsAndWritesAreSharedBetweenPeers() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("names", key: Int.self, value: String.self) { $0 < 100 ? "name \($0)" : nil } }

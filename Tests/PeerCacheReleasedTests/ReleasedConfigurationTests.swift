@@ -4,6 +4,7 @@ import NIOCore
 import NIOPosix
 import PeerCache
 import Testing
+import PeerCacheTestTraits
 
 private struct ServiceRegistry: PeerDiscovery {
     var addresses: [String]
@@ -26,7 +27,7 @@ extension CachePeerConfiguration {
 }
 
 /// Checks the released configuration API and its defaults.
-@Suite struct ReleasedConfigurationTests {
+@Suite(.realTime) struct ReleasedConfigurationTests {
     @Test func defaultsAreUnchanged() {
         let peer = CachePeerConfiguration(cluster: "shop")
         #expect(peer.cluster == "shop" && peer.role == .peer && peer.advertise == nil && peer.hashKey == nil)

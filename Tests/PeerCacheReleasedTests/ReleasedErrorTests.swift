@@ -1,9 +1,10 @@
 import NIOCore
 import PeerCache
 import Testing
+import PeerCacheTestTraits
 
 /// Checks the released error codes and the failures that produce them.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedErrorTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedErrorTests {
     private struct NoDatabase: Error {}
 
     /// Classifies an error as an application would when it chooses a response.

@@ -1,9 +1,10 @@
 import PeerCache
 import PeerCacheTesting
 import Testing
+import PeerCacheTestTraits
 
 /// Checks the released API for invalidation, bulk writes and `explain`.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedInvalidationTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedInvalidationTests {
     @Test func invalidateRemovesKeysAndTags() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { "row \($0)" } }

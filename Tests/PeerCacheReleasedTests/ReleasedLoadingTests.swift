@@ -2,6 +2,7 @@ import PeerCache
 import PeerCacheTesting
 import Synchronization
 import Testing
+import PeerCacheTestTraits
 
 private struct Row: Codable, Sendable, Equatable {
     var text: String
@@ -9,7 +10,7 @@ private struct Row: Codable, Sendable, Equatable {
 }
 
 /// Checks the released API for `getOrLoad`, loaders that return `Loaded`, atomic updates and tags.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedLoadingTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedLoadingTests {
     @Test func getOrLoadRunsTheClosureOnlyOnAMiss() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self, options: .init(staleFor: .seconds(60))) }

@@ -4,6 +4,7 @@ import MetricsTestKit
 import PeerCache
 import ServiceLifecycle
 import Testing
+import PeerCacheTestTraits
 
 extension PeerEvent {
     /// Describes the event. The switch has no `default`, so a new case would break programs like this one.
@@ -35,7 +36,7 @@ extension PeerEvent {
 }
 
 /// Checks the released API for events, snapshots, key explanations and metrics.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedObservationTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedObservationTests {
     @Test func eventsReportJoinsAndLeaves() async throws {
         try await withPeers(1) { peers in
             let events = peers[0].events

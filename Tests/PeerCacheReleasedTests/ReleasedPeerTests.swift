@@ -1,6 +1,7 @@
 import Configuration
 import PeerCache
 import Testing
+import PeerCacheTestTraits
 
 private actor PriceTable {
     private(set) var price = 1
@@ -9,7 +10,7 @@ private actor PriceTable {
 }
 
 /// Checks the released API for running without a `ServiceGroup`, reading settings from the environment, and `Everywhere` values.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedPeerTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedPeerTests {
     @Test func stopEndsRun() async throws {
         let peer = try CachePeer(configuration: shopConfiguration())
         async let run: Void = peer.run()

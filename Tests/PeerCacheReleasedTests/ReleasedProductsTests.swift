@@ -8,6 +8,7 @@ import PeerCacheRedis
 import PeerCacheTesting
 import ServiceLifecycle
 import Testing
+import PeerCacheTestTraits
 
 /// A custom tier store like one that an application might use in its tests.
 private struct OurStore: TierStore {
@@ -22,7 +23,7 @@ private struct OurStore: TierStore {
 }
 
 /// Checks the released API of the test support, tier, Redis and Hummingbird integrations.
-@Suite(.timeLimit(.minutes(3))) struct ReleasedProductsTests {
+@Suite(.realTime, .timeLimit(.minutes(3))) struct ReleasedProductsTests {
     /// Uses a test cluster as an application's tests would, to check what a deploy does to its values.
     @Test func testClusterSupportsJoinStopAndClockAdvance() async throws {
         let values = try await withTestCluster(

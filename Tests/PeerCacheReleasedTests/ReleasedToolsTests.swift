@@ -1,9 +1,10 @@
 import PeerCache
 import PeerCacheTesting
 import Testing
+import PeerCacheTestTraits
 
 /// Checks the released API of `HashRing`, `ManualClock` and `SeededRandom`.
-@Suite struct ReleasedToolsTests {
+@Suite(.realTime) struct ReleasedToolsTests {
     /// Applications place their own data with the ring, so its results must never change.
     @Test func hashRingPlacementIsUnchanged() {
         var ring = HashRing()

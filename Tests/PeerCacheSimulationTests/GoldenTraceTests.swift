@@ -2,12 +2,13 @@ import Foundation
 import PeerCacheSimulation
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Checks that 64 random scenarios produce the same traces on every machine and compiler. Changing a protocol rule changes the traces, so
 /// explain the reason in the commit message.
 ///
 /// To regenerate the file of hashes, run `PEERCACHE_GOLDEN=write swift test --filter GoldenTraceTests`.
-@Suite struct GoldenTraceTests {
+@Suite(.parallel) struct GoldenTraceTests {
     private static let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("GoldenTraces.swift")
 
     private func trace(_ seed: UInt64) -> UInt64 {

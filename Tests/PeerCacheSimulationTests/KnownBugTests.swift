@@ -2,9 +2,10 @@ import PeerCacheMembership
 import PeerCacheSimulation
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Replays failures that other gossip libraries have had.
-@Suite struct KnownBugTests {
+@Suite(.parallel) struct KnownBugTests {
     private static let second: Int64 = 1_000_000_000
     private let seed = Seeds.chosen(1...1)[0]
     private let second = KnownBugTests.second

@@ -1,9 +1,10 @@
 import PeerCacheSimulation
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Runs clusters under random faults. No invariant may be violated, and all peers must agree on the members once the network has healed.
-@Suite struct RandomScenarioTests {
+@Suite(.parallel) struct RandomScenarioTests {
     @Test(arguments: Seeds.chosen(1...64)) func invariantsHoldAndClusterConverges(seed: UInt64) {
         let scenario = Scenario.random(seed: seed)
         let violations = SimulatedCluster(scenario, seed: seed).run()

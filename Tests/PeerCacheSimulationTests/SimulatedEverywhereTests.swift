@@ -1,10 +1,11 @@
 import PeerCacheSimulation
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Checks that no instance's `Everywhere` value goes back in time, that all instances converge, and that none reads an older value after a
 /// reload.
-@Suite struct SimulatedEverywhereTests {
+@Suite(.parallel) struct SimulatedEverywhereTests {
     @Test(arguments: Seeds.chosen(1...12)) func allInstancesConverge(seed: UInt64) {
         var simulation = SimulatedEverywhere(seed: seed)
         simulation.run()

@@ -1,7 +1,8 @@
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct SimulatedQuorumTests {
+@Suite(.parallel) struct SimulatedQuorumTests {
     private static let placements = Result { try PlacementCache() }
 
     /// Runs strict caches under message loss, duplicates, crashes, partitions and evictions. Every hit must be consistent with a single

@@ -1,10 +1,11 @@
 import PeerCacheSimulation
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Moves slots while keys are written and read. No read may return a value that was overwritten before it began, and all replicas must
 /// agree in the end.
-@Suite struct SimulatedReplicasTests {
+@Suite(.parallel) struct SimulatedReplicasTests {
     @Test(arguments: Seeds.chosen(1...3)) func readsStayFreshThroughDeploysAndCrashes(seed: UInt64) throws { try expectNoProblem(seed) }
 
     /// No increment is lost or applied twice while peers join and leave.

@@ -3,9 +3,10 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheSimulation
+import PeerCacheTestTraits
 
 /// Tests the simulator itself.
-@Suite struct SimulatorTests {
+@Suite(.parallel) struct SimulatorTests {
     private let seed = Seeds.chosen(1...1)[0]
 
     @Test func eventQueueOrdersByTimeThenByInsertion() {

@@ -1,9 +1,10 @@
 import PeerCacheSimulation
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Checks that the simulated streams match measurements on Linux to within 5 percentage points.
-@Suite struct StreamFiguresTests {
+@Suite(.parallel) struct StreamFiguresTests {
     private static let seed = Seeds.chosen(1...1)[0]
 
     private func expect(_ measured: Int, near percent: Double, _ what: String) {

@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests stale values, which are kept after their TTL, and entries that record that a key has no value.
-@Suite struct AfterlifeTests {
+@Suite(.parallel) struct AfterlifeTests {
     typealias Fixture = StoreFixture
     private static let ticks: UInt32 = 100
 

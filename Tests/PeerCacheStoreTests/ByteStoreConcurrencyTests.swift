@@ -4,6 +4,7 @@ import PeerCacheTestTools
 import Synchronization
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// The clock from which all threads of a test mint their stamps.
 private final class SharedClock: Sendable {
@@ -12,7 +13,7 @@ private final class SharedClock: Sendable {
 
 /// Uses one store from several threads. No value may be torn, the limit must hold, and the invariants must hold afterwards. This suite also
 /// runs under Thread Sanitizer.
-@Suite struct ByteStoreConcurrencyTests {
+@Suite(.parallel) struct ByteStoreConcurrencyTests {
     @Test(arguments: Seeds.chosen(1...2), PolicyKind.allCases)
     func concurrentOperationsSeeWholeValuesAndRespectLimit(seed: UInt64, policy: PolicyKind) async throws {
         let store = try ByteStore(limit: 1 << 20, policy: policy, shards: 8)

@@ -3,9 +3,10 @@ import PeerCacheProtocol
 import PeerCacheStore
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
 /// Tests listing the keys of a cache.
-@Suite struct ByteStoreKeysTests {
+@Suite(.parallel) struct ByteStoreKeysTests {
     /// Each key must be listed exactly once, in batches of whole buckets, however many entries share an index block.
     @Test(arguments: [100, 3_000, 30_000]) func listsEveryKeyOnce(count: UInt64) throws {
         let store = try ByteStore(limit: 16 << 20, shards: nil), now = Tick(1_000)

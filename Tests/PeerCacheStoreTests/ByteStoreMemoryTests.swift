@@ -3,9 +3,10 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests that the store stays within its memory limit by evicting values, expiring entries and collecting tombstones.
-@Suite struct ByteStoreMemoryTests {
+@Suite(.parallel) struct ByteStoreMemoryTests {
     typealias Fixture = StoreFixture
 
     @Test func evictsLeastRecentlyUsedValue() throws {

@@ -3,9 +3,10 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests page management when the system refuses memory, when value sizes change, and when the limit changes.
-@Suite struct ByteStorePageTests {
+@Suite(.parallel) struct ByteStorePageTests {
     /// Repeats the same writes several times, and makes a different request for memory fail each time.
     @Test func survivesFailureOfAnyMemoryRequest() throws {
         let whole = PageSource()

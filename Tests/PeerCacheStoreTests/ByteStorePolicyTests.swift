@@ -1,9 +1,10 @@
 @testable import PeerCacheCore
 @testable import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests the eviction policies as part of a store, and the quotas of caches.
-@Suite struct ByteStorePolicyTests {
+@Suite(.parallel) struct ByteStorePolicyTests {
     /// A store that holds all slots, with helpers that read and write numbered keys.
     private final class Subject {
         let store: ByteStore

@@ -3,10 +3,11 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Synchronization
 import Testing
+import PeerCacheTestTraits
 
 /// Tests lock-free reads during concurrent writes. All bytes of a value are equal, so a torn read is detectable. Run this suite in release
 /// builds and under Thread Sanitizer as well.
-@Suite struct ByteStoreReaderTests {
+@Suite(.parallel) struct ByteStoreReaderTests {
     private final class Flag: Sendable { let isSet = Atomic<Bool>(false) }
 
     @Test(arguments: [16, 200, 1500, 9000, 150_000])

@@ -3,9 +3,10 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests adopting, transferring and releasing slots, and registering and clearing caches.
-@Suite struct ByteStoreSlotTests {
+@Suite(.parallel) struct ByteStoreSlotTests {
     typealias Fixture = StoreFixture
 
     @Test func releasedSlotStartsWithoutEntriesOrWatermarks() throws {

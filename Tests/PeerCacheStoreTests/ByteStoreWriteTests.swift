@@ -4,9 +4,10 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Tests how the store orders writes by their stamps, and how it handles writes that it cannot store.
-@Suite struct ByteStoreWriteTests {
+@Suite(.parallel) struct ByteStoreWriteTests {
     typealias Fixture = StoreFixture
 
     @Test func highestStampWinsRegardlessOfOrderAndDuplicates() throws {

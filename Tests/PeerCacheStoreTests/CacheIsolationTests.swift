@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// One cache's expiry and memory use must not cost another cache its entries.
-@Suite struct CacheIsolationTests {
+@Suite(.parallel) struct CacheIsolationTests {
     /// A store with two caches, one for sessions and one for products.
     private struct Shop {
         let store: ByteStore

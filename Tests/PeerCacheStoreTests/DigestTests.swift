@@ -3,9 +3,10 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests the bucket digests that replicas compare.
-@Suite struct DigestTests {
+@Suite(.parallel) struct DigestTests {
     typealias Fixture = StoreFixture
 
     private func summaries(_ fixture: Fixture) -> [BucketSummary] {

@@ -2,10 +2,11 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Tests that the store reports why a key has no value. For each cause, it checks 100,000 misses in a store that was filled with three
 /// times as many entries. Debug builds use a tenth of these numbers.
-@Suite struct KeyPastTests {
+@Suite(.parallel) struct KeyPastTests {
     private static let count = _isDebugAssertConfiguration() ? 10_000 : 100_000
 
     /// A full store with one cache and all slots, and a clock that advances with the writes.

@@ -4,10 +4,11 @@ import PeerCacheTestTools
 import Testing
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Compares a store's hit ratio estimates for half and double its memory with real stores of those sizes. If `PEERCACHE_TRACES` names a
 /// folder of unpacked traces (`NAME.bin`, in the format that `Benchmarks/README.md` describes), they are replayed too.
-@Suite struct MemoryOutlookTests {
+@Suite(.parallel) struct MemoryOutlookTests {
     struct Request {
         var key: UInt32
         var bytes: Int

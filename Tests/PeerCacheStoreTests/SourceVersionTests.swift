@@ -4,9 +4,10 @@ import PeerCacheStore
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests that source versions take precedence over stamps.
-@Suite struct SourceVersionTests {
+@Suite(.parallel) struct SourceVersionTests {
     private struct Write: Hashable {
         var version: UInt64
         var stamp: Int

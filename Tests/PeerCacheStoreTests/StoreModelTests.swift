@@ -5,12 +5,13 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Runs random operations against both the store and a ``StoreModel``. Every result must match, and the complete contents are compared
 /// after every 100 operations.
 ///
 /// Each run has 100,000 operations. Set `PEERCACHE_OPERATIONS` to change that number, for example under Thread Sanitizer.
-@Suite struct StoreModelTests {
+@Suite(.parallel) struct StoreModelTests {
     static let operations = ProcessInfo.processInfo.environment["PEERCACHE_OPERATIONS"].flatMap { Int($0) } ?? 100_000
 
     @Test(arguments: Seeds.chosen(1...4))

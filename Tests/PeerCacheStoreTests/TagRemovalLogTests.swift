@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Exact tag removal in the store, and the bound on its memory.
-@Suite struct TagRemovalLogTests {
+@Suite(.parallel) struct TagRemovalLogTests {
     /// The store is small, so that its log rotates after 512 removals.
     private let fixture: StoreFixture
 

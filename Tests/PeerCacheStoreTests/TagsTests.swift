@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests that tags are stored and transferred with their value, and that removing one of them turns the value into a miss.
-@Suite struct TagsTests {
+@Suite(.parallel) struct TagsTests {
     private let fixture: StoreFixture
 
     init() throws { fixture = try StoreFixture() }

@@ -4,9 +4,10 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Compares the timer wheel with a simple model over years of virtual time.
-@Suite struct TimerWheelTests {
+@Suite(.parallel) struct TimerWheelTests {
     @Test(arguments: Seeds.chosen(1...40))
     func matchesModel(seed: UInt64) {
         var run = WheelRun(seed: seed, entries: 300)

@@ -4,9 +4,10 @@ import Foundation
 import PeerCache
 import SystemPackage
 import Testing
+import PeerCacheTestTraits
 
 /// `CachePeerConfiguration(reading:)`.
-struct ConfigurationReadingTests {
+@Suite(.parallel) struct ConfigurationReadingTests {
     private func read(_ values: [String: ConfigValue]) throws -> CachePeerConfiguration {
         let keys = values.map { (AbsoluteConfigKey(["peercache", $0.key]), $0.value) }
         return try CachePeerConfiguration(reading: ConfigReader(provider: InMemoryProvider(values: Dictionary(uniqueKeysWithValues: keys))))

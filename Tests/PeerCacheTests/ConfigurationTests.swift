@@ -3,6 +3,8 @@ import NIOCore
 import NIOPosix
 import PeerCache
 import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// Event loops that NIOPosix cannot open sockets on.
 private final class OtherGroup: EventLoopGroup {
@@ -12,7 +14,7 @@ private final class OtherGroup: EventLoopGroup {
 }
 
 /// Every impossible configuration throws with the property, its value and what to write instead.
-@Suite struct ConfigurationTests {
+@Suite(.parallel) struct ConfigurationTests {
     struct Case: Sendable, CustomTestStringConvertible {
         let property: String
         let value: String

@@ -1,8 +1,9 @@
 import PeerCache
 import PeerCacheTesting
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct HashRingTests {
+@Suite(.parallel) struct HashRingTests {
     private let keys = (0..<2000).map { "key-\($0)" }
 
     @Test func anEmptyRingHasNoNodes() {

@@ -2,8 +2,9 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCacheTransport
+import PeerCacheTestTraits
 
-@Suite(.timeLimit(.minutes(1))) struct ChangeSignalTests {
+@Suite(.realTime, .timeLimit(.minutes(1))) struct ChangeSignalTests {
     private final class Level: Sendable {
         private let value = Lock(0)
         var now: Int { value.withLock { $0 } }

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests `copyInPieces` with lengths around its piece size.
-struct CopyInPiecesTests {
+@Suite(.parallel) struct CopyInPiecesTests {
     @Test(arguments: [0, 1, 2047, 2048, 2049, 4096, 10_000])
     func copiesExactlyTheRequestedBytes(byteCount: Int) {
         let source = (0..<byteCount).map { UInt8(truncatingIfNeeded: $0 &* 31) }

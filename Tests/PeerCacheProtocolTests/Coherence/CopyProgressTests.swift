@@ -2,8 +2,9 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct CopyProgressTests {
+@Suite(.parallel) struct CopyProgressTests {
     private let holder = PeerID(high: 1, low: 1)
 
     private func slot(_ index: Int) throws -> Slot { try #require(Slot(index: index)) }
@@ -64,7 +65,7 @@ import Testing
     }
 }
 
-@Suite struct CallerJournalTests {
+@Suite(.parallel) struct CallerJournalTests {
     private let owner = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
 
     private func entry(_ key: UInt8, _ clock: UInt64) -> CallerJournal.Entry {

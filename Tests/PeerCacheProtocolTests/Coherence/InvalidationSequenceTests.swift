@@ -1,7 +1,8 @@
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct InvalidationSequenceTests {
+@Suite(.parallel) struct InvalidationSequenceTests {
     @Test func gapIsDetectedByNextInvalidationOrResponse() {
         var sequence = InvalidationSequence()
         #expect(sequence.expect(10) && sequence.received(11) && sequence.expect(11) && sequence.received(12))

@@ -3,8 +3,9 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheProtocol
+import PeerCacheTestTraits
 
-@Suite struct SharerDirectoryTests {
+@Suite(.parallel) struct SharerDirectoryTests {
     @Test func sharersAreNotifiedOfChangeOnlyOnce() {
         var directory = SharerDirectory(bytesMax: 4096)
         #expect(directory.changed(7, clock: 1, now: 0) == 0)

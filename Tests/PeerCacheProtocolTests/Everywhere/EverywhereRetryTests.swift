@@ -2,8 +2,9 @@ import Testing
 
 @testable import PeerCacheCore
 @testable import PeerCacheProtocol
+import PeerCacheTestTraits
 
-@Suite struct EverywhereRetryTests {
+@Suite(.parallel) struct EverywhereRetryTests {
     /// Counts the comparisons that a leader with a value starts within 15 seconds, if the only other instance never responds.
     private func comparisons(isReloading: Bool) -> Int {
         let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)

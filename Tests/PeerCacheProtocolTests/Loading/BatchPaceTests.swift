@@ -1,7 +1,8 @@
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct BatchPaceTests {
+@Suite(.parallel) struct BatchPaceTests {
     @Test func batchLoaderGetsAllKeysOfRequestAtOnce() {
         var pace = LoadPace(count: 1_000, batch: 500), started = 0
         while pace.start() != nil { started += 1 }

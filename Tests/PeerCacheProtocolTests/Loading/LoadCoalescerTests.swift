@@ -1,8 +1,9 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct LoadCoalescerTests {
+@Suite(.parallel) struct LoadCoalescerTests {
     var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2, waitersMax: 2)
     var effects: [LoadCoalescer.Effect] = []
     let key = LoadKey(cache: 1, bytes: [7])

@@ -1,7 +1,8 @@
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct LoadPaceTests {
+@Suite(.parallel) struct LoadPaceTests {
     private func startAll(_ pace: inout LoadPace) -> [Int] {
         var started: [Int] = []
         while let key = pace.start() { started.append(key) }

@@ -2,9 +2,10 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCacheProtocol
+import PeerCacheTestTraits
 
 /// Tests the reloading of keys that already have a cached value.
-@Suite struct RefreshTests {
+@Suite(.parallel) struct RefreshTests {
     var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
     var effects: [LoadCoalescer.Effect] = []
     var now = Instant.zero

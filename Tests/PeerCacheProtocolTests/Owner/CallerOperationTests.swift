@@ -1,8 +1,9 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct CallerOperationTests {
+@Suite(.parallel) struct CallerOperationTests {
     private static let (one, two) = (PeerID(high: 0, low: 1), PeerID(high: 0, low: 2))
     private static let second: Int64 = 1_000_000_000
 

@@ -2,8 +2,9 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct OwnerMachineTests {
+@Suite(.parallel) struct OwnerMachineTests {
     @Test func ownerThatStopsServingStoresNothing() {
         for var write in [OwnerWrite(ackedBy: 1, isCallerHere: false), OwnerWrite(removingOlderThan: stamp(5))] {
             let minted = write.stamp(above: stamp(1), mint: { $0.successor }, isServing: { false })

@@ -1,9 +1,10 @@
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
 /// Tests a voter list that its members adopt long before they vote in it. Other lists vote in between, and the members learn of those votes
 /// from a peer that joins them late.
-@Suite struct EarlyListTests {
+@Suite(.parallel) struct EarlyListTests {
     /// Three lists vote in this order: A, B and C; then Y, V and W; then Z, X and Y. The third list is adopted before any vote is cast.
     private struct Schedule {
         var stage: QuorumStage

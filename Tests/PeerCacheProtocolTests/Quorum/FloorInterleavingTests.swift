@@ -1,8 +1,9 @@
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
 /// Tests schedules whose outcome depends on the voters' eviction watermarks. The voters are A, B and C.
-@Suite struct FloorInterleavingTests {
+@Suite(.parallel) struct FloorInterleavingTests {
     let a = 0, b = 1, c = 2
 
     /// Returns three voters that all store the value 1.

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
 /// Two peers vote together. The placement's digest then changes because a leaving member has left, and only one of them votes again.
-@Suite struct LaterVoteTests {
+@Suite(.parallel) struct LaterVoteTests {
     /// Closing the older lists, whose members are gone, requires the times of both placements' votes. If only the last vote had a time, the
     /// slot would stay unavailable forever. Rolling restarts cause this situation.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {

@@ -1,8 +1,9 @@
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
 /// Tests schedules that involve loads. The voters are A, B and C, and they start empty.
-@Suite struct LeaseInterleavingTests {
+@Suite(.parallel) struct LeaseInterleavingTests {
     let a = 0, b = 1, c = 2
 
     private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> QuorumStage {

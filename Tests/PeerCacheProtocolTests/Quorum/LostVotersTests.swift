@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
 /// If voters are permanently lost, their slots stay unavailable. The peers that wait for them must not put much load on the cluster.
-@Suite struct LostVotersTests {
+@Suite(.parallel) struct LostVotersTests {
     @Test func sealsBackOffWhileVotersAreLost() throws {
         let ids = (1...5).map { PeerID(high: $0, low: 1) }, present = Array(ids[1...2]), lost = Array(ids[2...4])
         let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))

@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
 /// A placement's digest can recur, because the member table returns to an earlier state once departed members have been purged.
-@Suite struct RecurringPlacementTests {
+@Suite(.parallel) struct RecurringPlacementTests {
     /// A duplicate digest would count as two peers' votes, so the receiver would reject the message.
     @Test func recurringPlacementIsReportedOnlyOnce() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())

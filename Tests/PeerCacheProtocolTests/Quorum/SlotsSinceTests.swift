@@ -4,8 +4,9 @@ import PeerCacheSimulation
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
-@Suite struct SlotsSinceTests {
+@Suite(.parallel) struct SlotsSinceTests {
     /// If there are too many distinct times, none is rounded down, and the latest ones stay exact.
     @Test(arguments: Seeds.chosen(1...20)) func earlyTimesAreRoundedUp(seed: UInt64) {
         var random = SeededRandom(seed: seed), times: [SlotsSince] = []

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
 /// Tests schedules whose outcome depends on the order of stamps. The voters are A, B and C.
-@Suite struct StampInterleavingTests {
+@Suite(.parallel) struct StampInterleavingTests {
     let a = 0, b = 1, c = 2
 
     /// Returns three voters that all store the value 1.

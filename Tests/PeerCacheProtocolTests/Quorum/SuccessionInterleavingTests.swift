@@ -1,9 +1,10 @@
 import PeerCacheProtocol
 import PeerCacheSimulation
 import Testing
+import PeerCacheTestTraits
 
 /// Tests schedules in which the voters change.
-@Suite struct SuccessionInterleavingTests {
+@Suite(.parallel) struct SuccessionInterleavingTests {
     let a = 0, b = 1, c = 2, d = 3, e = 4
 
     /// Returns a cluster in which `voters` (by default A, B and C) are voting and store the value 1. The other peers are not members yet.

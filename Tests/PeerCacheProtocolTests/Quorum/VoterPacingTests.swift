@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
 /// Rapid placement changes must not multiply the voters' work.
-@Suite struct VoterPacingTests {
+@Suite(.parallel) struct VoterPacingTests {
     /// Drives one of three voters, which manages a single slot.
     private struct Voter {
         let ids = (1...6).map { PeerID(high: $0, low: $0) }

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct BucketDebtTests {
+@Suite(.parallel) struct BucketDebtTests {
     private func buckets(_ indices: Int...) -> BucketSet { BucketSet(indices.compactMap { BucketIndex(index: $0) }) }
 
     @Test func bucketSetRoundTripsAndSupportsSetOperations() throws {

@@ -2,10 +2,11 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests transfers of a slot that a peer already has for one cache and is still fetching for another. Both the source and the target must
 /// keep the two caches' watermarks separate.
-@Suite struct GatheredFloorTests {
+@Suite(.parallel) struct GatheredFloorTests {
     private let (source, target): (StoreFixture, StoreFixture)
     /// A cache with few replicas and one with many, both registered in both stores.
     private let few = CacheIndex(0), many: CacheIndex

@@ -2,8 +2,9 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct OwnershipLeaseTests {
+@Suite(.parallel) struct OwnershipLeaseTests {
     private static let second: Int64 = 1_000_000_000
 
     private func id(_ number: Int) -> PeerID { PeerID(high: UInt64(number), low: UInt64(number)) }

@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests races between transfer batches, repairs and late writes, using a source store and a target store.
-@Suite struct PageInterleavingTests {
+@Suite(.parallel) struct PageInterleavingTests {
     private let (source, target): (StoreFixture, StoreFixture)
     private let key: TestKey
 

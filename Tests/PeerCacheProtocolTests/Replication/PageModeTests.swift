@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheStore
 import Testing
+import PeerCacheTestTraits
 
 /// Tests how a transfer batch is combined with the local entries.
-@Suite struct PageModeTests {
+@Suite(.parallel) struct PageModeTests {
     private let (source, target): (StoreFixture, StoreFixture)
     private let key: TestKey
 

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct ReplicaMachineTests {
+@Suite(.parallel) struct ReplicaMachineTests {
     /// Returns a cluster of `placed` settled peers, with one more that has not joined yet.
     private func settled(_ placed: Int, copies: [Int]) throws -> MachineCluster {
         var cluster = MachineCluster(peers: placed + 1, copies: copies)

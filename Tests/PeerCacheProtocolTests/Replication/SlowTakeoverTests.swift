@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
 /// Tests takeovers that are delayed by a slow replica or interrupted by another membership change.
-@Suite struct SlowTakeoverTests {
+@Suite(.parallel) struct SlowTakeoverTests {
     /// The late replica may have the only copy of a write that the crashed owner acknowledged.
     @Test(arguments: [false, true]) func successorOfCrashedOwnerWaitsForLateReplica(reportsInTime: Bool) throws {
         var cluster = MachineCluster(peers: 3, copies: [3])

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct TransferPlanTests {
+@Suite(.parallel) struct TransferPlanTests {
     private let me = PeerID(high: 9, low: 9), a = PeerID(high: 1, low: 1), b = PeerID(high: 2, low: 2)
     private let lastOwner = SlotCopy(origin: 10, term: 100, isComplete: true, isLastOwner: true)
 

@@ -2,10 +2,11 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
 /// Tests how many slots move when one peer joins or leaves. Each case removes one member from several random member sets, and the limits
 /// must hold for every set.
-@Suite struct PlacementStabilityTests {
+@Suite(.parallel) struct PlacementStabilityTests {
     struct Bars: Sendable, CustomTestStringConvertible {
         var peers: Int
         /// The maximum number of slots that change owners, as a multiple of one peer's fair share.

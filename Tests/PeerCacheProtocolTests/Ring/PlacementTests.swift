@@ -2,8 +2,9 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct PlacementTests {
+@Suite(.parallel) struct PlacementTests {
     /// Pairs of peer count and rank count. Debug builds run fewer cases, because they are about 20 times slower.
     static var boundCases: [(Int, Int)] {
         #if DEBUG

@@ -5,11 +5,12 @@ import PeerCacheMembership
 import PeerCacheProtocol
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Pins the wire format, so that old and new versions can communicate during a deploy.
 ///
 /// Additions are safe. Any other change breaks compatibility, and needs a new version in the handshake (`HandshakeConfiguration.versions`).
-@Suite struct WireCompatibilityTests {
+@Suite(.parallel) struct WireCompatibilityTests {
     /// The number and type of every field. An asterisk marks a repeated field.
     private static let fields = """
         PeerFrame: hlc 1/9, requests 2/16*, responses 3/16*, chunks 4/16*, gossip 5/16*, hello 6/16, goodbye 7/6, cancels 8/8*, \

@@ -1,8 +1,9 @@
 import PeerCacheCore
 import PeerCacheProtocol
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct WireListingTests {
+@Suite(.parallel) struct WireListingTests {
     private func read(_ bytes: [UInt8]) throws -> WireListing { try bytes.withUnsafeBytes { try WireListing($0) } }
 
     @Test func listingRoundTrips() throws {

@@ -3,9 +3,10 @@ import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests the payloads of a `getMany` request and its response.
-@Suite struct WireManyTests {
+@Suite(.parallel) struct WireManyTests {
     private func block(_ keys: [[UInt8]]) -> [UInt8] {
         var bytes: [UInt8] = []
         for key in keys { key.withUnsafeBytes { WireKeys.append($0, to: &bytes) } }

@@ -4,9 +4,10 @@ import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests the limits on the memory that decoding a frame can use.
-@Suite struct WireMemoryTests {
+@Suite(.parallel) struct WireMemoryTests {
     /// Returns as many repetitions of `part` as fit in the largest frame.
     private func bomb(_ part: [UInt8], in field: Int? = nil, frameBytes: Int = WireLimits.frameBytesMax) -> [UInt8] {
         let content = Array(repeatElement(part, count: (frameBytes - 16) / part.count).joined())

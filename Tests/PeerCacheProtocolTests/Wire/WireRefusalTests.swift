@@ -4,9 +4,10 @@ import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests that the decoder rejects invalid input that protobuf-c accepts, and tolerates input from newer versions.
-@Suite struct WireRefusalTests {
+@Suite(.parallel) struct WireRefusalTests {
     private let samples = RandomMessages()
 
     private func error(of payload: [UInt8]) -> WireError? {

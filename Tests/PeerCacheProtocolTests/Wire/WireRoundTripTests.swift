@@ -3,9 +3,10 @@ import PeerCacheProtocol
 import PeerCacheTestTools
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests that every kind of message survives encoding and decoding. Fields are random, and a failure reports its seed.
-@Suite struct WireRoundTripTests {
+@Suite(.parallel) struct WireRoundTripTests {
     private let samples = RandomMessages()
 
     @Test(arguments: Seeds.chosen(1...20)) func everyMessageRoundTrips(seed: UInt64) {

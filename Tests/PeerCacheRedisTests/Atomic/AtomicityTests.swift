@@ -4,9 +4,10 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests that transactions, scripts and multi-key commands are atomic when clients on different peers compete for the same keys.
-@Suite(.serialized) struct AtomicityTests {
+@Suite(.realTime, .serialized) struct AtomicityTests {
     private func number(_ reply: Reply) -> Int {
         switch reply {
         case .integer(let number): Int(number)

@@ -3,9 +3,10 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests that a command's timeout is never restarted, no matter how many steps the command needs.
-@Suite struct CommandDeadlineTests {
+@Suite(.realTime) struct CommandDeadlineTests {
     private let store = MemoryStore(isOwner: false)
     private let server: RedisServer
 

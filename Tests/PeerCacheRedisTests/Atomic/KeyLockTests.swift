@@ -7,9 +7,10 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests key locks whose holder stalls or crashes. The tests use enough keys that both peers own some of them.
-@Suite(.serialized) struct KeyLockTests {
+@Suite(.realTime, .serialized) struct KeyLockTests {
     private let names = (0..<24).map { "k\($0)" }
     private var keys: [[UInt8]] { names.map { Array($0.utf8) } }
 

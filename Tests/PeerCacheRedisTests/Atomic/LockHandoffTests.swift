@@ -8,9 +8,10 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests transactions during graceful stops and joins. The tests use enough keys that every membership change moves some of them.
-@Suite(.serialized) struct LockHandoffTests {
+@Suite(.realTime, .serialized) struct LockHandoffTests {
     enum Change: CaseIterable { case stop, join }
 
     private let names = (0..<24).map { "k\($0)" }

@@ -6,9 +6,10 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests the atomicity of commands on strict caches, whose keys are locked on their voters.
-@Suite(.serialized) struct StrictAtomicityTests {
+@Suite(.realTime, .serialized) struct StrictAtomicityTests {
     @Test func plainWritesCannotLandInsideATransaction() async throws {
         try await withPorts(3, options: .strict) { _, ports in
             let replaced = Lock<[PeerCacheRedis.Reply]>([]), writers = Lock(2)

@@ -3,9 +3,10 @@ import NIOCore
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests commands by checking their exact replies. The expected replies are those of Redis 7.2 unless a comment says otherwise.
-@Suite struct CommandTests {
+@Suite(.realTime) struct CommandTests {
     private func check(_ steps: KeyValuePairs<String, String>, _ conversation: Conversation? = nil) throws {
         let conversation = try conversation ?? Conversation()
         for (command, reply) in steps { #expect(try conversation.ask(command) == reply, "\(command)") }

@@ -1,7 +1,8 @@
 import Testing
+import PeerCacheTestTraits
 
 /// Tests the error messages that echo client input.
-@Suite struct ErrorTextTests {
+@Suite(.realTime) struct ErrorTextTests {
     @Test(arguments: [[], ["CLIENT"]]) func unknownNameWithCombiningMarksIsTruncated(prefix: [String]) throws {
         let reply = try Conversation().ask(prefix + ["x" + String(repeating: "\u{301}", count: 5000)])
         #expect(reply.hasPrefix("-ERR unknown") && reply.utf8.count < 1000)

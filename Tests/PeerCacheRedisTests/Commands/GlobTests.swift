@@ -1,9 +1,10 @@
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests the glob patterns of `SCAN` and `KEYS`.
-@Suite struct GlobTests {
+@Suite(.realTime) struct GlobTests {
     @Test func matchingStopsWhenStepBudgetRunsOut() {
         let glob = Glob(Array(("*" + String(repeating: "a", count: 100) + "b").utf8)), key = [UInt8](repeating: 0x61, count: 1000)
         var steps = 1000

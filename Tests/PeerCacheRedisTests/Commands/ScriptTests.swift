@@ -3,10 +3,11 @@ import PeerCache
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 #if Lua
 /// Tests Lua scripts. The expected replies are those of Redis 7.2 unless a comment says otherwise.
-@Suite struct ScriptTests {
+@Suite(.realTime) struct ScriptTests {
     /// Lua code for a table that has only 30 elements but a length of 2^29.
     static let sparseTable = "local t = {" + (0..<30).map { "[\(1 << $0)] = 1" }.joined(separator: ", ") + "}"
 
@@ -238,7 +239,7 @@ import Testing
 #endif
 
 /// Tests the recognition of scripts that have a native implementation.
-@Suite struct KnownScriptTests {
+@Suite(.realTime) struct KnownScriptTests {
     /// Different libraries format the same script in these ways.
     @Test(arguments: [
         "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end",

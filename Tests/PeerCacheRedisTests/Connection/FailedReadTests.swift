@@ -4,9 +4,10 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheEngine
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests that failed reads, which clients see as misses, are visible to operators.
-@Suite(.timeLimit(.minutes(2))) struct FailedReadTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct FailedReadTests {
     @Test func infoCountsFailedReadsReportedAsMisses() async throws {
         try await withPorts(3) { peers, ports in
             try await RespClient.connected(to: ports[0].address) { client in

@@ -4,9 +4,10 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// End-to-end tests of `RedisPort` with real peers and sockets.
-@Suite(.serialized) struct RedisPortTests {
+@Suite(.realTime, .serialized) struct RedisPortTests {
     @Test func portsOfTwoPeersServeSameKeys() async throws {
         try await withPorts(2) { _, ports in
             try await RespClient.connected(to: ports[0].address) { one in

@@ -4,10 +4,11 @@ import Synchronization
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests the asynchronous path that commands take when another peer owns the key. Replies must arrive in order, and the operations on each
 /// key must stay atomic.
-@Suite struct RemoteKeyTests {
+@Suite(.realTime) struct RemoteKeyTests {
     @Test func execRunsQueuedCommandsUnlessOneWasRejected() async throws {
         try await withMemoryPort { client in
             for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c", "SELECT 1", "SET a other", "INCR a x"] {

@@ -1,9 +1,10 @@
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests the ordering of replies and the detection of conflicts between one client's commands.
-@Suite struct ReplyQueueTests {
+@Suite(.realTime) struct ReplyQueueTests {
     private func drain(_ queue: inout ReplyQueue) -> [Reply] {
         var replies: [Reply] = []
         while let (reply, _) = queue.next() { replies.append(reply) }

@@ -3,9 +3,10 @@ import Synchronization
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests how concurrent updates of one key are combined into batches.
-@Suite struct ChangeQueueTests {
+@Suite(.realTime) struct ChangeQueueTests {
     private let queue = ChangeQueue()
     private let store = MemoryStore(isOwner: false)
 

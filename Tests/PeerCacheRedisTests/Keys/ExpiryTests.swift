@@ -5,9 +5,10 @@ import PeerCacheStore
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests expiry rounding and the distinction between default and explicit TTLs.
-@Suite(.serialized) struct ExpiryTests {
+@Suite(.realTime, .serialized) struct ExpiryTests {
     @Test func keysNeverExpireEarly() async throws {
         try await withPorts(2) { _, ports in
             try await withClients(4, of: ports) { index, client in

@@ -2,9 +2,10 @@ import NIOCore
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests the wire encoding of replies.
-@Suite struct ReplyWriterTests {
+@Suite(.realTime) struct ReplyWriterTests {
     private func write(_ reply: Reply, _ version: RespVersion) -> String {
         var writer = ReplyWriter()
         writer.write(reply, version)

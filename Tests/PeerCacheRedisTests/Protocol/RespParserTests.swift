@@ -3,9 +3,10 @@ import PeerCacheTesting
 import Testing
 
 @testable import PeerCacheRedis
+import PeerCacheTestTraits
 
 /// Tests the parsing of valid, malformed, oversized and fragmented input.
-@Suite struct RespParserTests {
+@Suite(.realTime) struct RespParserTests {
     /// Feeds a stream to a parser in chunks whose sizes `pieces` returns, and describes each command or error that results.
     private func parse(_ stream: [UInt8], limits: RespParser.Limits = .init(), pieces: (Int) -> Int = { _ in .max }) -> [String] {
         var parser = RespParser(limits: limits), input = ByteBuffer(), rest = stream[...], found: [String] = [], index = 0

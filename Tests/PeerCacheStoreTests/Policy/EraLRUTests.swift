@@ -1,9 +1,10 @@
 import Testing
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Tests the LRU policy, both when every hit moves an entry and when an entry moves only once per era.
-@Suite struct EraLRUTests {
+@Suite(.parallel) struct EraLRUTests {
     /// Requests each letter from a cache with room for `capacity` entries. The returned log has an uppercase letter for a hit, a lowercase
     /// letter for a miss, and `-x` for an eviction.
     private func replay(_ letters: String, capacity: Int, exact: Bool) -> String {

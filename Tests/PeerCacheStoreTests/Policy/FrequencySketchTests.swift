@@ -3,9 +3,10 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Tests the accuracy, ageing and resizing of the count-min sketch that TinyLFU uses.
-@Suite struct FrequencySketchTests {
+@Suite(.parallel) struct FrequencySketchTests {
     private let sketch = TestSketch()
 
     @Test func countsExactlyWithoutCollisions() {

@@ -1,9 +1,10 @@
 import Testing
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Tests the size of the frequency sketch, and its behaviour when memory is refused.
-@Suite struct PolicyMemoryTests {
+@Suite(.parallel) struct PolicyMemoryTests {
     private func bytes(_ kind: PolicyKind, entries count: Int, expected: Int = 0) -> Int {
         let cache = TestPolicy(kind, entriesExpected: expected)
         for number in 0..<count {

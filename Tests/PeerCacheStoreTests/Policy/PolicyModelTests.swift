@@ -3,10 +3,11 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Runs random operations on every policy, and checks its lists after every 50 operations. Exact LRU must also choose the same victims as a
 /// simple array.
-@Suite struct PolicyModelTests {
+@Suite(.parallel) struct PolicyModelTests {
     @Test(arguments: PolicyKind.allCases, Seeds.chosen(1...4))
     func listsStayConsistent(kind: PolicyKind, seed: UInt64) {
         var run = PolicyRun(kind, seed: seed)

@@ -3,9 +3,10 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheStore
+import PeerCacheTestTraits
 
 /// Tests admission, eviction and window sizing of the W-TinyLFU policy.
-@Suite struct TinyLFUTests {
+@Suite(.parallel) struct TinyLFUTests {
     /// Returns a full policy with the keys `0..<count`, each of which was hit `uses` times after its insert.
     private func full(_ count: Int, uses: Int) -> (cache: TestPolicy, handles: [UInt32]) {
         let cache = TestPolicy(.tinyLFU, entriesExpected: count)

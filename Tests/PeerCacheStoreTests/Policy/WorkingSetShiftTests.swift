@@ -2,9 +2,10 @@
 @testable import PeerCacheStore
 import PeerCacheTestTools
 import Testing
+import PeerCacheTestTraits
 
 /// Tests that TinyLFU adapts quickly when the working set changes.
-@Suite struct WorkingSetShiftTests {
+@Suite(.parallel) struct WorkingSetShiftTests {
     /// Reads `warmUp` and then `keys` from a store with room for about 1,750 values, storing a value on each miss.
     /// - Returns: The number of misses among `keys`.
     private func loads(_ policy: PolicyKind, of keys: [Int], after warmUp: [Int]) throws -> Int {

@@ -5,6 +5,8 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// Deploys that change the stored properties of an `everywhere` value.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct EverywhereDeployTests {

@@ -7,6 +7,8 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(3))) struct EverywhereTests {
     struct Settings: Codable, Sendable, Equatable {

@@ -4,6 +4,8 @@ import PeerCacheTransport
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// Loaders that take many keys.
 @Suite(.simulated) struct BatchTests {

@@ -3,6 +3,8 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// Reads that ask the owner of a key, and load nothing.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct GetIfPresentTests {

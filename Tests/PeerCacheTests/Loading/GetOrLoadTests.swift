@@ -5,6 +5,8 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// Loaders of calls: they run where the call is made, one for each key in the whole cluster.
 @Suite(.simulated) struct GetOrLoadTests {

@@ -2,6 +2,8 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCache
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// Loaders that decide more than the value.
 @Suite(.simulated) struct LoadedTests {

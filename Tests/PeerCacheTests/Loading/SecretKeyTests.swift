@@ -3,6 +3,8 @@ import Testing
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 /// `keysAreSecret` applies if any registration of a cache sets it.
 @Suite(.simulated) struct SecretKeyTests {

@@ -9,6 +9,8 @@ import WireSamples
 
 @testable import PeerCache
 @testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MetricTests {
     @Test func everyCounterHasOneMetricAndEveryMetricAName() {

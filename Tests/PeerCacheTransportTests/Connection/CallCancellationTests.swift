@@ -4,9 +4,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Checks that a cancelled call returns immediately and leaves no request in flight, whenever the cancellation happens.
-@Suite(.timeLimit(.minutes(2))) struct CallCancellationTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct CallCancellationTests {
     private let id = PeerID(high: 0xF0, low: 1)
 
     private func call(_ connection: PeerConnection, mustSend: Bool = false) async -> Result<PeerResponse, PeerCallError> {

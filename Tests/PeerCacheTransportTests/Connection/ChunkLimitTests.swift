@@ -3,9 +3,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests the limits on chunked values over a real socket.
-@Suite(.timeLimit(.minutes(2))) struct ChunkLimitTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct ChunkLimitTests {
     private let me = PeerID(high: 0xF2, low: 1)
 
     private func announcement(_ id: UInt64, bytes: UInt64) -> OwnedMessage {

@@ -6,9 +6,10 @@ import PeerCacheStore
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests flow control for chunked values.
-@Suite(.serialized, .timeLimit(.minutes(1))) struct ChunkWindowTests {
+@Suite(.realTime, .serialized, .timeLimit(.minutes(1))) struct ChunkWindowTests {
     /// Simulates a link that takes `each` per chunk and has a round-trip time of `delay`. Returns its utilization and the final window.
     /// - Parameter tails: Whether every fifth chunk is a short one that takes almost no time.
     private func run(each: Int64, delay: Int64, tails: Bool = false, chunks: Int = 2_000) -> (share: Double, size: Int) {

@@ -5,9 +5,10 @@ import NIOPosix
 import PeerCacheCore
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Tests running out of file descriptors, and their inheritance by child processes.
-@Suite(.serialized, .timeLimit(.minutes(1))) struct DescriptorTests {
+@Suite(.realTime, .serialized, .timeLimit(.minutes(1))) struct DescriptorTests {
     private func cpuSeconds(of loop: any EventLoop) async throws -> Double {
         try await loop.submit {
             var time = timespec()

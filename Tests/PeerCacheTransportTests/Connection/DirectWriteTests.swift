@@ -6,9 +6,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests requests that are written directly from the calling thread.
-@Suite(.timeLimit(.minutes(2))) struct DirectWriteTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct DirectWriteTests {
     /// Sends a `set` with a value of the given size, and makes the peer respond without reading it.
     private func call(_ connection: PeerConnection, bytes: Int, answeredBy peer: UncheckedBox<RawPeer>, number: UInt8 = 0) async throws {
         let answer = Recorder<PeerConnection.Answer>(), value = [UInt8](repeating: number, count: bytes)

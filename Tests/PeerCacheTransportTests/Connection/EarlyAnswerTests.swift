@@ -5,9 +5,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests the responses to many requests that arrive in one read.
-@Suite(.timeLimit(.minutes(2))) struct EarlyAnswerTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct EarlyAnswerTests {
     /// The caller receives the first responses while the last requests are still being handled, and eventually receives all of them.
     @Test func firstResponsesAreFlushedBeforeLastRequest() async throws {
         try await TransportBench.run { bench in

@@ -7,9 +7,10 @@ import PeerCacheStore
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests encrypted connections on real sockets (Handshake.md, "Frames").
-@Suite(.timeLimit(.minutes(2))) struct EncryptedConnectionTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct EncryptedConnectionTests {
     private let id = PeerID(high: 0xF4, low: 1)
 
     private static func handshake(

@@ -4,8 +4,9 @@ import PeerCacheTestTools
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
-@Suite struct FrameSplitterTests {
+@Suite(.realTime) struct FrameSplitterTests {
     private func payloads(of splitter: inout FrameSplitter) throws -> [[UInt8]] {
         var payloads: [[UInt8]] = []
         while let frame = try splitter.next() { payloads.append(Array(frame.readableBytesView)) }

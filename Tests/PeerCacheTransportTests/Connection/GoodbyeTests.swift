@@ -5,9 +5,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests connections that the transport closes deliberately.
-@Suite(.timeLimit(.minutes(2))) struct GoodbyeTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct GoodbyeTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let malformed = SampleFrame.framed([0xFF, 0xFF, 0xFF])
 

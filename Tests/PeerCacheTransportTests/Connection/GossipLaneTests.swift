@@ -5,10 +5,11 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests how long gossip waits on a connection that is saturated with values. The delay is measured in bytes that the receiver has to read
 /// first, which is proportional to the latency.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct GossipLaneTests {
+@Suite(.realTime, .serialized, .timeLimit(.minutes(2))) struct GossipLaneTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let limits: @Sendable (inout ConnectionLimits) -> Void = {
         ($0.outboundBytesMax, $0.largeBytesMax) = (256 << 20, 256 << 20)

@@ -2,9 +2,10 @@ import PeerCacheCore
 import Testing
 
 @testable import PeerCacheTransport
+import PeerCacheTestTraits
 
 /// Tests the limits on unauthenticated clients, such as those that connect and then send nothing.
-@Suite(.timeLimit(.minutes(2))) struct HandshakeAdmissionTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct HandshakeAdmissionTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF1, low: UInt64(number)) }
 
     private func silent(_ bench: TransportBench, _ count: Int, from hosts: ClosedRange<UInt8> = 1...1) async throws -> UncheckedBox<

@@ -5,9 +5,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests a transport on a real socket against peers that pass the handshake and then violate the protocol.
-@Suite(.timeLimit(.minutes(2))) struct HostilePeerTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct HostilePeerTests {
     private func id(_ number: Int) -> PeerID { PeerID(high: 0xF0, low: UInt64(number)) }
 
     /// Writing the handshake answer fails while the data sent before the reset is still being read. Such a connection must not remain

@@ -3,9 +3,10 @@ import PeerCacheCore
 import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Checks that senders of large values wait for memory, and stop waiting when they are cancelled or time out.
-@Suite(.timeLimit(.minutes(2))) struct LargeRoomTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct LargeRoomTests {
     private let id = PeerID(high: 0xF0, low: 1)
     private static let megabyte = 1 << 20
 

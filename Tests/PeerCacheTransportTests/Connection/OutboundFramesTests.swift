@@ -6,8 +6,9 @@ import PeerCacheTestTools
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
-@Suite struct OutboundFramesTests {
+@Suite(.realTime) struct OutboundFramesTests {
     private func payloads(_ stream: ByteBuffer) throws -> [[UInt8]] {
         var splitter = FrameSplitter()
         splitter.push(stream)

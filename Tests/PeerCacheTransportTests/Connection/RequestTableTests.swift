@@ -2,6 +2,7 @@ import PeerCacheTestTools
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Wraps a `RequestTable` in a class, so that `#expect` can call its mutating methods.
 private final class Bench<Waiter> {
@@ -20,7 +21,7 @@ private final class Bench<Waiter> {
     func takeAll() -> [Waiter] { table.takeAll() }
 }
 
-@Suite struct RequestTableTests {
+@Suite(.realTime) struct RequestTableTests {
 
     @Test func staleIDDoesNotMatchReusedEntry() throws {
         let table = Bench<String>(countMax: 4)

@@ -5,9 +5,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests a connection that is reset while its last requests are being handled.
-@Suite(.timeLimit(.minutes(2))) struct ResetWhileReadingTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct ResetWhileReadingTests {
     /// The first responses are flushed in the middle of a frame. That write fails, and NIO then reads the remaining bytes reentrantly.
     @Test func reentrantReadDoesNotCorruptCurrentFrame() async throws {
         try await TransportBench.run { bench in

@@ -1,7 +1,8 @@
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
-@Suite struct SilenceLimitTests {
+@Suite(.realTime) struct SilenceLimitTests {
     private let limit = SilenceLimit(40, from: 100)
 
     private func expiry(heard: Int64, probed: Int64) -> Int64? {

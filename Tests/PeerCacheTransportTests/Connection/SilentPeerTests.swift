@@ -4,9 +4,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Checks that a connection distinguishes an unresponsive peer from one that is only slow.
-@Suite(.timeLimit(.minutes(2))) struct SilentPeerTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct SilentPeerTests {
     private let id = PeerID(high: 0xF0, low: 3)
 
     private func call(

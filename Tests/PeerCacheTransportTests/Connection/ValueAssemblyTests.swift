@@ -5,6 +5,7 @@ import PeerCacheTestTools
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Wraps a `ValueAssembly` in a class, so that `#expect` can call its mutating methods.
 private final class Bench {
@@ -22,7 +23,7 @@ private final class Bench {
     func expire(now: Int64) { assembly.expire(nowNanoseconds: now) }
 }
 
-@Suite struct ValueAssemblyTests {
+@Suite(.realTime) struct ValueAssemblyTests {
     private let limits: ConnectionLimits = {
         var limits = ConnectionLimits()
         limits.valueBytesMax = 1000

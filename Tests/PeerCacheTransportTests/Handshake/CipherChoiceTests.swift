@@ -1,8 +1,9 @@
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Checks that peers with a shared secret either encrypt their frames or do not connect (Handshake.md, "Frames").
-@Suite struct CipherChoiceTests {
+@Suite(.realTime) struct CipherChoiceTests {
     private static let today = FrameCiphers.aes256GCM, later: FrameCiphers = [.aes256GCM, Fixture.later], muchLater = Fixture.later
 
     @Test(

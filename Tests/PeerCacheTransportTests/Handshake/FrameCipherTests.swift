@@ -5,9 +5,10 @@ import Testing
 import WireSamples
 
 @testable import PeerCacheTransport
+import PeerCacheTestTraits
 
 /// Tests frame encryption without a socket (Handshake.md, "Frames").
-@Suite struct FrameCipherTests {
+@Suite(.realTime) struct FrameCipherTests {
     private static func result(from number: UInt64) -> HandshakeResult {
         let keys = FrameKeys(
             dialerToListener: SecretBytes(0..<32 as Range<UInt8>),

@@ -1,9 +1,10 @@
 import PeerCacheTestTools
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Tests forged, modified, replayed and redirected handshake messages (Handshake.md, "Handshake").
-@Suite struct HandshakeAttackTests {
+@Suite(.realTime) struct HandshakeAttackTests {
     #if DEBUG
     static let rounds = 10_000
     #else

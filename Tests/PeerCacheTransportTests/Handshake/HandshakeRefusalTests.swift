@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Tests rejected handshakes, secrets and their rotation (Handshake.md, "Handshake").
-@Suite struct HandshakeRefusalTests {
+@Suite(.realTime) struct HandshakeRefusalTests {
     struct Case: Sendable, CustomTestStringConvertible {
         var name: String, dialer: HandshakeConfiguration, refusal: HandshakeRefusal
         var testDescription: String { name }

@@ -1,9 +1,10 @@
 import PeerCacheCore
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Tests handshakes between well-behaved peers.
-@Suite struct HandshakeTests {
+@Suite(.realTime) struct HandshakeTests {
     @Test func bothSidesAgree() throws {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, role: .observer, versions: 2...7)),

@@ -7,8 +7,9 @@ import PeerCacheProtocol
 import Testing
 
 @testable import PeerCacheTransport
+import PeerCacheTestTraits
 
-@Suite struct AdvertisedAddressTests {
+@Suite(.realTime) struct AdvertisedAddressTests {
     /// On many hosts, "localhost" resolves to its IPv6 address first.
     @Test func ipv4ListenerAdvertisesIPv4Address() async throws {
         let unknown = PeerAddress(host: "0.0.0.0", port: 0)

@@ -4,9 +4,10 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests connections between a peer with a skewed clock and one with a correct clock.
-@Suite(.timeLimit(.minutes(1))) struct ClockSkewTests {
+@Suite(.realTime, .timeLimit(.minutes(1))) struct ClockSkewTests {
     private static let aheadMilliseconds: UInt64 = 60_000
 
     private static let ahead: @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds + aheadMilliseconds }

@@ -3,8 +3,9 @@ import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
-@Suite(.timeLimit(.minutes(1))) struct EventFloodTests {
+@Suite(.realTime, .timeLimit(.minutes(1))) struct EventFloodTests {
     /// A peer that was declared dead must clear its store, so a flood of other events must not displace `selfRefuted`.
     @Test func noEventIsLost() async throws {
         try await TransportBench.run { bench in

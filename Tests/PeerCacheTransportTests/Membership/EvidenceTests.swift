@@ -3,9 +3,10 @@ import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
 /// Tests how failed dials and closed connections on real sockets are reported to the membership protocol.
-@Suite(.timeLimit(.minutes(2))) struct EvidenceTests {
+@Suite(.realTime, .timeLimit(.minutes(2))) struct EvidenceTests {
     private let id = PeerID(high: 0xF0, low: 1)
 
     /// Runs `body` with a transport that dials the listener.

@@ -2,9 +2,10 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Tests a cluster's first pods, which start before DNS lists them while name servers keep serving cached negative responses.
-@Suite(.timeLimit(.minutes(1))) struct FirstDeployTests {
+@Suite(.realTime, .timeLimit(.minutes(1))) struct FirstDeployTests {
     @Test func peersDoNotStartAloneBeforeDNSListsThem() async throws {
         let listed = Lock<[PeerAddress]>([])
         let answer: @Sendable () -> NameServer.Answer = {

@@ -3,9 +3,10 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Checks that IP addresses can be dialled while the system's resolver is blocked.
-@Suite(.serialized, .timeLimit(.minutes(1))) struct HeldResolverTests {
+@Suite(.realTime, .serialized, .timeLimit(.minutes(1))) struct HeldResolverTests {
     @Test func ipAddressesBypassResolver() async throws {
         peercache_test_hold_resolver(true)
         defer { peercache_test_hold_resolver(false) }

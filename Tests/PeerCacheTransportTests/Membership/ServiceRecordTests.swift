@@ -3,9 +3,10 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
 /// Tests SRV lookups against a name server in this process.
-@Suite struct ServiceRecordTests {
+@Suite(.realTime) struct ServiceRecordTests {
     private func asking<Result>(
         _ targets: [(port: UInt16, name: String)], code: UInt8 = 0, _ body: (UInt16) async throws -> Result
     ) async throws -> Result {

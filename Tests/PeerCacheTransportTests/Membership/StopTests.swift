@@ -6,8 +6,9 @@ import PeerCacheMembership
 import PeerCacheTransport
 import Testing
 import WireSamples
+import PeerCacheTestTraits
 
-@Suite(.timeLimit(.minutes(1))) struct TransportStopTests {
+@Suite(.realTime, .timeLimit(.minutes(1))) struct TransportStopTests {
     /// This must hold even if the membership's event loop is busy, because a connection that closes before `left` looks like a crash.
     @Test func stopAnnouncesLeftBeforeClosingConnections() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 4), id = PeerID(high: 0xF0, low: 1)

@@ -1,7 +1,8 @@
 import PeerCacheTransport
 import Testing
+import PeerCacheTestTraits
 
-struct CertificateNamesTests {
+@Suite(.realTime) struct CertificateNamesTests {
     @Test func wildcardMatchesExactlyOneLabel() throws {
         let names = try CertificateNames(["cache.internal", "*.Peers.internal."])
         for name in ["cache.internal", "CACHE.internal.", "a.peers.internal", "B-2.PEERS.internal", "*.peers.internal"] {

@@ -1,0 +1,271 @@
+import Foundation
+import PeerCacheMembership
+import PeerCacheStore
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheAdmin
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// What the pages say of each state. `PEERCACHE_PAGES=FOLDER` writes them there, to be looked at in a browser.
+@Suite(.parallel) struct AdminPageTests {
+    private func page(_ fixture: ClusterFixture) throws -> String {
+        let page = AdminPage(fixture.status, now: "14:03:27")
+        var text = ""
+        let first = try #require(fixture.status.members.first)
+        let documents = [
+            ("", page.overview), ("-peer", page.peer(id: first.id)?.1),
+            ("-cache", page.caches.first.flatMap { page.cache(name: $0.name)?.1 }),
+            (
+                "-key",
+                page.key(
+                    TypedKey(cache: "users", form: .integer, key: "4711"), caches: ["products", "users"], .success(Self.found(fixture)))
+            ),
+        ]
+        for (name, main) in documents {
+            guard let main else { continue }
+            let document = page.document("shop – PeerCache", current: "/", nonce: "n", main).text
+            text += document
+            guard let folder = ProcessInfo.processInfo.environment["PEERCACHE_PAGES"] else { continue }
+            try document.replacing("http-equiv=\"refresh\"", with: "name=\"r\"").write(
+                toFile: "\(folder)/\(fixture.rawValue)\(name).html", atomically: true, encoding: .utf8)
+        }
+        return text
+    }
+
+    private static func found(_ fixture: ClusterFixture) -> KeyReport {
+        let ids = fixture.status.members.map(\.id)
+        return KeyReport(
+            slot: 12_021, owner: ids.last, replicas: Array(ids.suffix(2).reversed()), answeredBy: ids.last, isHeld: true,
+            stamp: "1798000000000.2@ab12cd34", ttlLeftMilliseconds: 251_789, hasNearCopy: true, lastRead: .peer,
+            lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last))
+    }
+
+    @Test(arguments: [
+        (ClusterFixture.three, "All 3 peers are well"), (.fifty, "All 50 peers are well"), (.dead, "web-3 died"),
+        (.deploy, "web-5 is leaving"), (.divided, "The peers are divided"), (.alone, "One peer, and it is well"),
+        (.empty, "All 3 peers are well"), (.names, "All 4 peers are well"), (.failing, "Loads of 2 caches fail"),
+        (.full, "sessions loses values, as the memory is full"), (.advised, "products costs more than it saves"),
+        (.nodes, "Entries are being evicted from redis-5"),
+    ]) func theFirstThingSaidIsTheMostUrgent(_ fixture: ClusterFixture, _ title: String) throws {
+        #expect(fixture.status.findings.first?.title == title)
+        #expect(try page(fixture).contains("<b>\(title)</b>"))
+    }
+
+    @Test(arguments: ClusterFixture.allCases) func eachFindingSaysWhetherAnythingIsToBeDone(_ fixture: ClusterFixture) {
+        let findings = fixture.status.findings, levels = findings.map(\.level)
+        #expect(levels == levels.sorted(by: >), "what needs a person comes first")
+        for finding in findings {
+            #expect(finding.toDo.hasPrefix("Nothing to do") == (finding.level == .moving), "\(finding)")
+            #expect(finding.toDo.isEmpty == (finding.level == .good), "\(finding)")
+        }
+    }
+
+    /// The database is down, and a peer has crashed, whom something starts again.
+    @Test func oneCauseIsOneFinding() throws {
+        let findings = ClusterFixture.failing.status.findings
+        #expect(findings.map(\.title) == ["Loads of 2 caches fail", "web-3 died"])
+        let detail = try #require(findings.first?.detail)
+        #expect(detail.contains("users, products") && detail.contains("“connection refused by 10.0.0.7:5432, try 0”"), "\(detail)")
+        #expect(detail.hasSuffix("Readers get older values for another 58 min."), "\(detail)")
+        var status = ClusterFixture.failing.status
+        for index in status.members.indices {
+            status.members[index].told { $0.caches[0].failure = .init(text: "disk full", seconds: 9, staleSeconds: 0) }
+        }
+        #expect(status.findings.prefix(2).map(\.title).sorted() == ["Loads of products fail", "Loads of users fail"])
+        #expect(status.findings.contains { $0.detail.hasSuffix("Reads that find no value fail.") })
+    }
+
+    @Test func whoDiedAndIsNotBackNeedsAPerson() {
+        var status = ClusterFixture.dead.status
+        #expect(status.findings.first?.level == .moving)
+        status.members[2].lose(cause: .crashed, seconds: 200)
+        #expect(status.findings.first?.level == .wrong && status.findings.first?.title == "web-3 died")
+    }
+
+    @Test func removalsThatNoOwnerHasConfirmedAreAFinding() {
+        var status = ClusterFixture.three.status
+        status.members[0].told { $0.unconfirmedRemovals = 0 }
+        #expect(status.findings.allSatisfy { $0.level == .good })
+        for index in 0..<2 { status.members[index].told { $0.unconfirmedRemovals = 6 } }
+        #expect(status.findings.map(\.title) == ["12 removals wait for an owner"])
+    }
+
+    @Test func aStoreFullOfWhatNobodyReadsIsAFinding() {
+        #expect(
+            ClusterFixture.full.status.findings.map(\.title) == [
+                "sessions loses values, as the memory is full", "products fills the memory, and is hardly read",
+            ])
+        // A full store that is read is normal, and so are evictions of what can be loaded again.
+        var status = ClusterFixture.three.status
+        for index in status.members.indices {
+            status.members[index].told { status in
+                status.storeBytes = status.storeLimit
+                for cache in status.caches.indices { status.caches[cache].evictions = 5_000 }
+            }
+        }
+        #expect(status.findings.allSatisfy { $0.level == .good })
+    }
+
+    @Test func evictionsWithoutALoaderNameThePeerAndTheRate() throws {
+        var status = ClusterFixture.nodes.status
+        let finding = try #require(status.findings.first), page = AdminPage(status, now: "")
+        #expect(status.findings.count == 1 && finding.toDo.hasSuffix("raise --memory."))
+        #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
+        #expect(page.overview.text.contains("7 evictions/s") && page.overview.text.contains("<td>7/s</td>"))
+        #expect(page.cache(name: "redis-5")?.1.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
+        // A loader on any peer restores evicted values.
+        status.members[0].told { $0.caches[5].hasLoader = true }
+        #expect(status.findings.allSatisfy { $0.level == .good })
+    }
+
+    @Test func idleCachesShareOneLineInNaturalOrder() throws {
+        let text = AdminPage(ClusterFixture.nodes.status, now: "").cachesTable.text
+        #expect(text.ranges(of: "<tr><td>").count == 1)
+        let positions = try ([5] + (0..<16).filter { $0 != 5 }).map { try #require(text.firstRange(of: ">redis-\($0)<")).lowerBound }
+        #expect(positions == positions.sorted())
+    }
+
+    @Test func loaderFiguresAppearOnlyWithLoaders() throws {
+        let nodes = try page(.nodes), services = try page(.three)
+        for text in ["<th>Loads</th>", "Loader p99", "loads/s", "loaders: median", "<dt>Loads</dt>", "Loader calls", "<dt>Loaders</dt>"] {
+            #expect(!nodes.contains(text) && services.contains(text), "\(text)")
+        }
+    }
+
+    @Test func redisClientsAreShownPerPeer() throws {
+        var status = ClusterFixture.nodes.status
+        let text = try page(.nodes)
+        #expect(text.contains("33 connected, 450 commands/s") && text.contains("<dt>Redis clients</dt><dd>10 of 4096, 150 commands/s"))
+        #expect(try !page(.three).contains("Redis clients"))
+        status.observerRedisClients = .init(clients: 4096, clientsMax: 4096, refusedConnections: 3)
+        #expect(status.findings.first?.detail == "The connection limit was reached on This proxy.")
+    }
+
+    /// Peers of before tell all that they read.
+    @Test func secretKeysOfEarlierVersionsAreNotShown() throws {
+        let fixture = ClusterFixture.three, key = "c81e728d"
+        #expect(AdminPage(fixture.status, now: "").overview.text.contains(key))
+        var status = fixture.status
+        status.members[0].told { $0.caches[2].keysAreSecret = true }
+        let page = AdminPage(status, now: "")
+        for text in [page.overview.text, page.peer(id: status.members[1].id)?.1.text, page.cache(name: "sessions")?.1.text] {
+            #expect(try !#require(text).contains(key))
+        }
+    }
+
+    @Test func keysWithLineBreaksAreText() throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        let cache = peer.cache("c", key: String.self, value: String.self).core
+        #expect(RecentFigures.describe(key: Array("/page\n1ab2\t=é".utf8), of: cache.types) == "/page\\n1ab2\\t=é")
+        #expect(RecentFigures.describe(key: [1, 2], of: cache.types) == "0x0102")
+        #expect(KeyText(Array("a\nb".utf8), isSecret: false).description == #""a\nb""#)
+    }
+
+    @Test func aPeerSaysHowManyConnectionsAreNotEncrypted() throws {
+        var status = ClusterFixture.three.status
+        func connections(_ plain: Int?) throws -> Bool {
+            status.members[0].told { $0.plainConnections = plain }
+            let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).1.text
+            return text.contains("<dd>2\(plain.map { $0 == 0 ? ", encrypted" : ", \($0) not encrypted" } ?? "")</dd>")
+        }
+        for plain in [nil, 0, 1] as [Int?] { #expect(try connections(plain)) }
+    }
+
+    @Test func namesStayText() throws {
+        let page = try page(.names)
+        #expect(!page.contains("<script") && !page.contains("<img") && !page.contains("<b>shop") && !page.contains("\u{202E}"))
+        #expect(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;") && page.contains("&lt;img src=x onerror=alert(1)&gt;"))
+    }
+
+    @Test func everyPeerHasItsPlaceInTheOrderOfNames() throws {
+        let page = AdminPage(ClusterFixture.fifty.status, now: "").overview.text
+        let places = try (1...50).map { try #require(page.range(of: "<bdi>web-\($0)</bdi>")).lowerBound }
+        #expect(places == places.sorted())
+    }
+
+    @Test func whoDoesNotAnswerHasAPageToo() throws {
+        let status = ClusterFixture.deploy.status, page = AdminPage(status, now: "")
+        #expect(page.peer(id: status.members[5].id)?.1.text.contains("does not answer") == true)
+        #expect(page.peer(id: "nobody") == nil && page.cache(name: "none") == nil)
+    }
+
+    @Test func aReplacedPeerIsNotMournedTwice() {
+        var status = ClusterFixture.dead.status
+        #expect(status.lost.count == 1)
+        status.members[3].name = "web-3"
+        #expect(status.lost.isEmpty && !status.findings.contains { $0.title.contains("died") })
+    }
+
+    @Test func whoLostMostOthersMayBeCutOff() {
+        var status = ClusterFixture.three.status
+        for index in [1, 2] { status.members[index].lose(cause: .silent, seconds: 20) }
+        #expect(status.findings.first?.title == "This peer may be cut off")
+        // They were started anew, twice.
+        status.members += status.members
+        status.members += ClusterFixture.three.status.members[1...]
+        #expect(!status.isCutOff && status.findings.allSatisfy { $0.level == .good })
+    }
+
+    @Test func numbersInNamesCountAsSuch() throws {
+        var status = ClusterFixture.three.status
+        for (index, name) in ["shop-10", "shop-9", "shop-2"].enumerated() { status.members[index].name = name }
+        let text = AdminPage(status, now: "").overview.text
+        let places = try ["shop-2<", "shop-9<", "shop-10<"].map { try #require(text.firstRange(of: ">" + $0)).lowerBound }
+        #expect(places == places.sorted())
+    }
+
+    @Test func longNamesAreToldApart() {
+        var status = ClusterFixture.three.status
+        let names = ["shop-frontend-7d9c5bfb8f-x2x9k", "shop-frontend-7d9c5bfb8f-a1b2c", "<the only one of its kind>"]
+        for (index, name) in names.enumerated() { status.members[index].name = name }
+        let page = AdminPage(status, now: "")
+        #expect(names.map(page.short) == ["…x2x9k", "…a1b2c", names[2]])
+    }
+
+    @Test func keysAreReadAsTyped() {
+        #expect(TypedKey(form: .text, key: "é").bytes == [0xC3, 0xA9])
+        #expect(TypedKey(form: .integer, key: " -2 ").bytes == (-2).keyBytes)
+        #expect(TypedKey(form: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
+        let uuid = UUID()
+        #expect(TypedKey(form: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
+        #expect(TypedKey(form: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
+        for wrong in ["0xf", "+f", "zz", "é1"] { #expect(TypedKey(form: .hexadecimal, key: wrong).bytes == nil) }
+        #expect(TypedKey(form: .integer, key: "1.5").bytes == nil && TypedKey(form: .uuid, key: "1").bytes == nil)
+    }
+
+    @Test func figuresHaveThreeDigitsAtMost() {
+        #expect([0, 7, 999, 999.6, 1500, 43_210, 1_234_567].map { Figures.count($0) } == ["0", "7", "999", "1k", "1.5k", "43k", "1.2M"])
+        #expect([0.04, 99.95, 100, 50, 99.5].map { Figures.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"])
+        #expect([nil, 100_000, 1_250_000, 999_900_000].map { Figures.duration(nanoseconds: $0) } == ["–", "100 µs", "1.2 ms", "1 s"])
+        #expect(
+            [0, 50, 3_040, 1e30, .infinity].map { Figures.duration(nanoseconds: $0) } == [
+                "0.00 µs", "0.05 µs", "3 µs", "1e+21 s", "inf s",
+            ])
+    }
+
+    @Test func keysThatAreReadMuchAreFound() {
+        let keys = HotKeys()
+        for round in 0..<64_000 {
+            keys.read(round % 4 == 0 ? [1] : Array("\(round)".utf8), .init(0))
+        }
+        let top = keys.top(3)
+        #expect(top.first?.key.bytes == [1] && top.count >= 1)
+        #expect((0.15...0.35).contains(top.first?.share ?? 0))
+    }
+
+    /// So many samples that only a part of them counts.
+    @Test func keysAreFoundAmongVeryManyReads() {
+        let keys = HotKeys()
+        for round in 0..<150_000 {
+            let bytes: [UInt8] = round.isMultiple(of: 3) ? [1] : Array("\(round)".utf8)
+            keys.add(HotKeys.Key(cache: .init(0), bytes: bytes), standingFor: Double(HotKeys.sampling))
+        }
+        let top = keys.top(3)
+        #expect(top.first?.key.bytes == [1])
+        #expect((0.25...0.4).contains(top.first?.share ?? 0))
+        #expect((6_000_000...11_000_000).contains(keys.top(1).map { $0.reads / $0.share }.first ?? 0), "of 9.6 million reads")
+    }
+}

@@ -1,0 +1,42 @@
+import Foundation
+import NIOHTTP1
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheAdmin
+import PeerCacheTestTraits
+
+@Suite(.parallel) struct AdminGateTests {
+    private let token = "0123456789abcdef-secret"
+
+    private func status(_ token: String?, _ headers: HTTPHeaders) -> HTTPResponseStatus? {
+        AdminGate(token: token).refusal(of: AdminRequest(path: "/", headers: headers))?.status
+    }
+
+    @Test(arguments: ["localhost", "LOCALHOST:7601", "127.0.0.1", "127.0.0.1:80", "10.1.2.3:7601", "[::1]", "[::1]:7601"])
+    func withoutATokenAddressesOfThisMachinePass(_ host: String) { #expect(status(nil, ["Host": host]) == nil) }
+
+    @Test(arguments: [
+        "evil.example", "evil.example:7601", "localhost.evil.example", "127.0.0.1.evil.example", "127.0.0.1:7601.evil.example", "", "[::1",
+        "[::1]evil", "localhost:99999",
+    ]) func otherNamesDoNot(_ host: String) { #expect(status(nil, ["Host": host]) == .misdirectedRequest) }
+
+    @Test func aRequestWithoutAHostDoesNot() { #expect(status(nil, [:]) == .misdirectedRequest) }
+
+    @Test func theTokenIsTakenAsBearerAndAsPassword() {
+        #expect(status(token, ["Host": "any.example", "Authorization": "Bearer \(token)"]) == nil)
+        for user in ["", "prometheus"] {
+            let basic = Data("\(user):\(token)".utf8).base64EncodedString()
+            #expect(status(token, ["Host": "any.example", "Authorization": "basic \(basic)"]) == nil)
+        }
+    }
+
+    @Test func anythingElseIsNot() {
+        let wrong = [
+            "", "Bearer", "Bearer ", "Bearer \(token)x", "Bearer \(token.dropLast())", "Bearer \(token)\(token)", "Digest \(token)", token,
+            "Basic \(token)", "Basic " + Data(token.utf8).base64EncodedString(), "Basic " + Data("\(token):".utf8).base64EncodedString(),
+        ]
+        for value in wrong { #expect(status(token, ["Host": "127.0.0.1", "Authorization": value]) == .unauthorized, "\(value)") }
+        #expect(status(token, ["Host": "127.0.0.1"]) == .unauthorized)
+    }
+}

@@ -1,0 +1,282 @@
+import Foundation
+import NIOCore
+import NIOPosix
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheAdmin
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// The port as callers meet it.
+@Suite(.realTime, .timeLimit(.minutes(2))) struct AdminServerTests {
+    private static let token = "a token of the tests"
+
+    private func expect(_ status: Int, _ answer: String, sourceLocation: SourceLocation = #_sourceLocation) {
+        #expect(answer.hasPrefix("HTTP/1.1 \(status) "), sourceLocation: sourceLocation)
+    }
+
+    private func withAdmin(
+        of count: Int = 1, token: String? = nil, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
+        _ body: ([CachePeer], Int) async throws -> Void
+    ) async throws {
+        try await withCluster(
+            of: count,
+            configure: {
+                $0.admin = .init(port: 0, token: token)
+                configure(&$0)
+            }
+        ) { peers in
+            let port = try #require(peers[0].adminAddress?.split(separator: ":").last.flatMap { Int($0) })
+            try await body(peers, port)
+        }
+    }
+
+    @Test func probesNeedNoTokenAndLearnOnlyTheStatus() async throws {
+        try await withAdmin(token: Self.token.replacing(" ", with: "-")) { _, port in
+            for path in ["/healthz", "/readyz"] {
+                let answer = try await RawRequest.ask(port, "GET \(path) HTTP/1.1\r\nHost: pod.example\r\n\r\n")
+                #expect(answer.hasPrefix("HTTP/1.1 200"))
+                #expect(["ok\n", "ready\n"].contains { answer.hasSuffix("\r\n\r\n" + $0) })
+            }
+            for path in ["/", "/metrics", "/key", "/peers/1", "/nothing"] {
+                let answer = try await RawRequest.get(port, path)
+                #expect(answer.hasPrefix("HTTP/1.1 401") && answer.contains("WWW-Authenticate: Basic") && !answer.contains("peercache_"))
+            }
+            let answer = try await RawRequest.get(port, "/metrics", headers: "Authorization: Bearer a-token-of-the-tests\r\n")
+            #expect(answer.hasPrefix("HTTP/1.1 200") && answer.contains("peercache_ready"))
+        }
+    }
+
+    @Test func whoIsNotReadySaysSo() async throws {
+        let configuration = testConfiguration {
+            $0.admin = .init(port: 0)
+            $0.identity.weight = 0
+        }
+        try await runAlone(configuration) { peer in
+            let port = try #require(peer.adminAddress?.split(separator: ":").last.flatMap { Int($0) })
+            expect(503, try await RawRequest.get(port, "/readyz"))
+            expect(200, try await RawRequest.get(port, "/healthz"))
+        }
+    }
+
+    @Test func anotherNameIsNotAnswered() async throws {
+        try await withAdmin { _, port in
+            let answer = try await RawRequest.ask(port, "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n")
+            #expect(answer.hasPrefix("HTTP/1.1 421"))
+        }
+    }
+
+    /// Whatever somebody calls a cluster, a peer, a zone, a cache or a key.
+    @Test func namesAreTextAndValuesNeverAppear() async throws {
+        let evil = "\"'><script>alert(1)</script><img src=x onerror=alert(2)>"
+        try await withAdmin(
+            of: 2,
+            configure: {
+                $0.identity.name = evil
+                $0.identity.zone = evil
+            }
+        ) { peers, port in
+            let caches = peers.map { $0.cache(evil, key: String.self, value: String.self, options: .init(nearFor: .zero)) }
+            for number in 0..<2000 {
+                try await caches[number % 2].set(evil, "the value itself")
+                _ = try await caches[number % 2].get(evil)
+            }
+            let path = HTML.path(evil)
+            var pages = try await [RawRequest.get(port, "/"), RawRequest.get(port, "/caches/\(path)"), RawRequest.get(port, "/metrics")]
+            for peer in peers { pages.append(try await RawRequest.get(port, "/peers/\(peer.id)")) }
+            let form = "cache=\(path)&form=Text&key=\(path)"
+            pages.append(
+                try await RawRequest.ask(
+                    port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"))
+            #expect(pages[5].contains("<dd>held</dd>"))
+            for (index, page) in pages.enumerated() {
+                #expect(page.hasPrefix("HTTP/1.1 200") && !page.contains("the value itself"))
+                if index == 2 { continue }
+                #expect(page.contains("&lt;script&gt;alert(1)") && !page.contains("<script") && !page.contains("<img"), "page \(index)")
+                #expect(page.contains("Content-Security-Policy: default-src 'none'; style-src 'nonce-") && page.contains("no-store"))
+            }
+            #expect(pages[0].contains("Most read keys"))
+        }
+    }
+
+    /// Of a cache that says so: neither in what is read most, nor in what a form was sent, nor in the text of an error.
+    @Test func secretKeysAppearNowhere() async throws {
+        let secret = "8d1f0c3a-session"
+        try await withAdmin { peers, port in
+            let options = CacheOptions(nearFor: .zero, loadTimeout: .milliseconds(20), keysAreSecret: true)
+            let cache = peers[0].cache("sessions", key: String.self, value: String.self, options: options) { _ in
+                try await Task.sleep(for: .seconds(60))
+                return nil
+            }
+            let error = try await expectError(.loadTimedOut) { _ = try await cache.get(secret) }
+            #expect(error.map { !"\($0)".contains(secret) } == true)
+            try await cache.set(secret, "Ada")
+            for _ in 0..<2_000 { _ = try await cache.get(secret) }
+            let form = "cache=sessions&form=Text&key=\(secret)"
+            let found = try await RawRequest.ask(
+                port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)")
+            #expect(found.contains("<dd>held</dd>") && !found.contains(secret))
+            for path in ["/", "/caches/sessions", "/peers/\(peers[0].id)", "/metrics"] {
+                let page = try await RawRequest.get(port, path)
+                #expect(page.hasPrefix("HTTP/1.1 200") && page.contains("sessions") && !page.contains(secret), "\(path)")
+            }
+        }
+    }
+
+    @Test func loaderErrorsAreHiddenIfALaterRegistrationMakesKeysSecret() async throws {
+        struct NoRow: Error { let key: String }
+        try await withAdmin { peers, port in
+            let cache = peers[0].cache("sessions", key: String.self, value: String.self) { throw NoRow(key: $0) }
+            _ = peers[0].cache("sessions", key: String.self, value: String.self, options: .init(keysAreSecret: true))
+            var page = ""
+            try await eventually("the page shows the error") {
+                _ = try? await cache.get("8d1f0c3a")
+                page = try await RawRequest.get(port, "/") + RawRequest.get(port, "/caches/sessions")
+                return page.contains("NoRow")
+            }
+            #expect(!page.contains("8d1f0c3a"))
+        }
+    }
+
+    @Test func whileStrangersPushOutTheSessionsThePageIsNotGreen() async throws {
+        try await withAdmin(configure: { $0.memory = .megabytes(2) }) { peers, port in
+            let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self)
+            let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .init(copies: 3, ackedBy: 2))
+            // Only sessions beyond half of the store can be evicted.
+            let value = [UInt8](repeating: 1, count: 10_000)
+            for id in 0..<200 { try await sessions.set(id, value) }
+            var page = "", number = 0
+            try await eventually("the pages have taken their half") {
+                for offset in 0..<500 { _ = try await pages.getOrLoad("/login?utm=\(number + offset)") { value } }
+                number += 500
+                page = try await RawRequest.get(port, "/")
+                return page.contains("<b>pages fills the memory, and is hardly read</b>")
+            }
+            #expect(page.contains("<b>sessions loses values, as the memory is full</b>"))
+        }
+    }
+
+    @Test func manyIdleConnectionsKeepNobodyOut() async throws {
+        try await withAdmin { _, port in
+            try await RawRequest.blocking {
+                // They say nothing, or begin and go on for ever.
+                let idle = try (0..<3 * AdminServer.connectionsMax).map { _ in try RawRequest(port: port) }
+                for (index, connection) in idle.enumerated() where index.isMultiple(of: 2) {
+                    connection.send("GET /healthz HTTP/1.1\r\nX: ")
+                }
+                let probe = try RawRequest(port: port)
+                probe.send("GET /healthz HTTP/1.1\r\n\r\n")
+                let answer = try probe.readAll()
+                #expect(answer.hasPrefix("HTTP/1.1 200"))
+                // All of them are closed by the server: the first as there are too many, the last as they take too long.
+                for connection in idle {
+                    let answer = try connection.readAll()
+                    #expect(answer.isEmpty)
+                }
+            }
+        }
+    }
+
+    @Test func whoKeepsAConnectionAfterTheAnswerKeepsNobodyOut() async throws {
+        try await withAdmin { _, port in
+            try await RawRequest.blocking {
+                let answered = try (0..<3 * AdminServer.connectionsMax).map { _ in
+                    let connection = try RawRequest(port: port)
+                    connection.send("GET /healthz HTTP/1.1\r\n\r\n")
+                    return (connection, try connection.readAll())
+                }
+                for (_, answer) in answered { #expect(answer.hasPrefix("HTTP/1.1 200")) }
+            }
+        }
+    }
+
+    @Test func requestsAreBounded() async throws {
+        try await withAdmin { _, port in
+            let long = String(repeating: "x", count: AdminServer.requestBytesMax)
+            for request in [
+                "GET /\(long) HTTP/1.1\r\n\r\n", "GET / HTTP/1.1\r\nX: \(long)\r\n\r\n",
+                "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n\(long)",
+            ] {
+                expect(413, try await RawRequest.ask(port, request))
+            }
+            expect(400, try await RawRequest.ask(port, "\u{1}\u{2}\u{3}\r\n\r\n"))
+            expect(405, try await RawRequest.ask(port, "DELETE / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+            expect(404, try await RawRequest.get(port, "/../../etc/passwd"))
+        }
+    }
+
+    @Test func aTakenPortIsSaidAndTheNextPeerMayHaveItWhenTheFirstHasStopped() async throws {
+        var port = 0
+        try await withAdmin { _, taken in
+            port = taken
+            let second = try CachePeer(configuration: testConfiguration { $0.admin = .init(port: taken) })
+            let error = try await expectError(.addressUnavailable) { try await second.run() }
+            #expect(error?.message.contains("admin") == true && error?.message.contains("\(taken)") == true)
+        }
+        try await runAlone(testConfiguration { $0.admin = .init(port: port) }) { peer in #expect(peer.adminAddress == "127.0.0.1:\(port)") }
+    }
+
+    @Test func eventLoopsThatWereShutDownAreNoticed() async throws {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        try await group.shutdownGracefully()
+        let peer = try CachePeer(
+            configuration: testConfiguration {
+                $0.admin = .init(port: 0)
+                $0.eventLoopGroup = group
+            })
+        let error = try await expectError(.invalidConfiguration) { try await peer.run() }
+        #expect(error?.message.contains("eventLoopGroup") == true)
+    }
+
+    @Test func allPeersAreShownAlsoThoseThatTellNothing() async throws {
+        try await withAdmin(of: 3, configure: { $0.identity.name = "web-\(Int.random(in: 100...999))" }) { peers, port in
+            let page = try await RawRequest.get(port, "/")
+            #expect(page.contains("All 3 peers are well"), "\(page)")
+            for peer in peers { #expect(page.contains("/peers/\(peer.id)")) }
+            try await ScriptedPeer.join(peers[0], weight: 0, script: { $0 == .status ? .overloaded : nil }) { other, _ in
+                try await eventually("it is shown") {
+                    let page = try await RawRequest.get(port, "/")
+                    return page.contains("/peers/\(other.id)") && page.contains("tells nothing")
+                }
+            }
+        }
+    }
+
+    @Test func noPeerCanBreakThePageByWhatItTells() async throws {
+        var status = try #require(ClusterFixture.three.status.told.first)
+        status.window = 0
+        (status.storeBytes, status.storeLimit, status.seconds, status.unsettled) = (.max, 1, .min, .max)
+        (status.processor, status.loopDelay, status.evictions) = (1e300, -1e300, .max)
+        status.readTrend = Array(repeating: .max, count: 10_000)
+        for index in status.caches.indices {
+            (status.caches[index].near, status.caches[index].own, status.caches[index].loads) = (.max, .max, .max)
+            (status.caches[index].bytes, status.caches[index].entries, status.caches[index].reads) = (.max, .min, [.max, .max])
+        }
+        for index in status.hotKeys.indices { (status.hotKeys[index].share, status.hotKeys[index].readsPerSecond) = (1e300, -1e300) }
+        let answers = [
+            [UInt8](try JSONEncoder().encode(status)), Array("{}".utf8), Array(repeating: UInt8(ascii: "["), count: 100_000), [],
+        ]
+        try await withAdmin { peers, port in
+            for bytes in answers {
+                try await ScriptedPeer.join(
+                    peers[0], weight: 0,
+                    answer: { request, connection in
+                        guard request.kind == .status else { return false }
+                        bytes.withUnsafeBytes { bytes in
+                            var response = WireResponse(id: request.id, status: .ok)
+                            response.value = bytes
+                            connection.respond(response)
+                        }
+                        return true
+                    }
+                ) { scripted, _ in
+                    try await eventually("it is shown") { try await RawRequest.get(port, "/").contains("/peers/\(scripted.id)") }
+                    expect(200, try await RawRequest.get(port, "/peers/\(scripted.id)"))
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+@testable import PeerCache
+@testable import PeerCacheEngine
+import PeerCacheTransport
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// More bytes in large values at once than may be on their way to one peer, 2 MiB here: they wait for their turn.
+@Suite(.realTime, .serialized, .timeLimit(.minutes(3))) struct LargeValueTests {
+    private static let bytes = 300_000
+
+    private static func configure(_ configuration: inout CachePeerConfiguration) {
+        configuration.memory = .megabytes(64)
+        configuration.limits.valueBytesMax = 1 << 20
+        configuration.minimumPeers = 2
+    }
+
+    private func value(_ id: Int) -> [UInt8] { [UInt8](repeating: UInt8(truncatingIfNeeded: id), count: Self.bytes) }
+
+    private func withCaches(
+        _ options: CacheOptions, loader: (@Sendable (Int) async throws -> [UInt8]?)? = nil,
+        _ body: ([Cache<Int, [UInt8]>]) async throws -> Void
+    ) async throws {
+        try await withCluster(of: max(2, options.copies), configure: Self.configure) { peers in
+            let caches = peers.map { peer in
+                if let loader { return peer.cache("large", key: Int.self, value: [UInt8].self, options: options, loader: loader) }
+                return peer.cache("large", key: Int.self, value: [UInt8].self, options: options)
+            }
+            try await eventually("all vote") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
+            try await body(caches)
+        }
+    }
+
+    /// All at the same time; the keys that did not come out as they should, with what came instead.
+    private func wrong(_ ids: [Int], _ body: @escaping @Sendable (Int) async throws -> Bool) async -> [String] {
+        await withTaskGroup(of: String?.self) { group in
+            for id in ids {
+                group.addTask {
+                    do { return try await body(id) ? nil : "\(id): another value" } catch { return "\(id): \(error)" }
+                }
+            }
+            return await group.reduce(into: []) { if let text = $1 { $0.append(text) } }
+        }
+    }
+
+    @Test(arguments: [
+        CacheOptions(copies: 1, nearFor: .zero), CacheOptions(copies: 2, nearFor: .zero), CacheOptions(copies: 3, readFrom: 2, ackedBy: 2),
+    ])
+    func writesAndReadsWaitForTheirTurn(options: CacheOptions) async throws {
+        try await withCaches(options) { caches in
+            let ids = Array(0..<30)
+            for cache in caches {
+                let unwritten = await wrong(ids) { id in
+                    try await cache.set(id, self.value(id))
+                    return true
+                }
+                #expect(unwritten == [])
+            }
+            for cache in caches {
+                let unread = await wrong(ids + ids + ids + ids) { try await cache.get($0) == self.value($0) }
+                #expect(unread == [])
+            }
+        }
+    }
+
+    /// With a cache that holds none of `ids` itself, each of a megabyte.
+    private func withReader(_ body: (CachePeer, Cache<Int, [UInt8]>, _ ids: [Int]) async throws -> Void) async throws {
+        try await withCluster(of: 4, configure: Self.configure) { peers in
+            let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+            let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: options) }
+            try await eventually("all vote") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
+            var ids: [Int] = []
+            for id in 0..<1000 where ids.count < 10 {
+                let place = try await caches[3].explain(id)
+                if place.isOwnedHere || place.replicas.contains(peers[3].id) { continue }
+                ids.append(id)
+                try await caches[0].set(id, [UInt8](repeating: 7, count: 1_000_000))
+            }
+            try await body(peers[3], caches[3], ids)
+        }
+    }
+
+    /// All of it takes longer than a voter is given to say what it knows: most reads were misses.
+    @Test func strictReadsWaitForTheirTurn() async throws {
+        try await withReader { _, cache, ids in
+            let unread = await wrong((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
+            #expect(unread == [])
+        }
+    }
+
+    /// What they had asked for was sent all the same, ahead of what others wait for.
+    @Test func strictReadsThatAreGivenUpAreCalledOff() async throws {
+        try await withReader { peer, cache, ids in
+            let reading = (0..<3000).map { number in Task { try await cache.get(ids[number % ids.count]) } }
+            try await Task.sleep(for: .milliseconds(600))
+            for task in reading { task.cancel() }
+            for task in reading { _ = await task.result }
+            let asked = { peer.cluster.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
+            try await eventually("nothing is asked for", seconds: 2) { asked() < 10 }
+        }
+    }
+
+    @Test func loadsWaitForTheirTurn() async throws {
+        try await withCaches(CacheOptions(copies: 1, nearFor: .zero), loader: { self.value($0) }) { caches in
+            let unread = await wrong(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
+            #expect(unread == [])
+        }
+    }
+
+    /// Half of a value may have come when its caller gives up.
+    @Test func whatIsGivenUpTakesNoRoom() async throws {
+        try await withCaches(CacheOptions(copies: 1, nearFor: .zero)) { caches in
+            let ids = Array(0..<20)
+            for id in ids { try await caches[0].set(id, value(id)) }
+            for round in 0..<40 {
+                let reading = ids.map { id in Task { try await caches[round % 2].get(id) } }
+                try await Task.sleep(for: .milliseconds(round % 8))
+                for task in reading { task.cancel() }
+                for task in reading { _ = await task.result }
+            }
+            for cache in caches {
+                let unread = await wrong(ids + ids) { try await cache.get($0) == self.value($0) }
+                #expect(unread == [])
+            }
+        }
+    }
+}

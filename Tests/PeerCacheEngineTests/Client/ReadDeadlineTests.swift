@@ -1,0 +1,64 @@
+import Foundation
+import NIOCore
+import NIOPosix
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// A read ends at the deadline of the call, unless its owner is responsive and may be loading the value.
+///
+/// A busy machine can change the outcome of one read, so each test may need several attempts.
+@Suite(.realTime, .timeLimit(.minutes(2))) struct ReadDeadlineTests {
+    /// Reads a key with a `requestTimeout` of one second, from an owner that has its own event loop.
+    ///
+    /// - Parameter respond: Runs on that event loop, and must eventually report a miss.
+    /// - Returns: Whether the read waited for the miss.
+    private func readWaitsForOwner(respond: @escaping @Sendable (UInt64, PeerConnection) -> Void) async throws -> Bool {
+        let answer: ScriptedPeer.Answer = { request, connection in
+            if request.kind == .get { respond(request.id, connection) }
+            return request.kind == .get
+        }
+        let hasWaited = Lock(false), group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        defer { group.shutdownGracefully { _ in } }
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero, throwsIfUnreachable: true))
+            try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: answer) { owner, _ in
+                try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
+                do {
+                    _ = try await cache.get(1)
+                    hasWaited.withLock { $0 = true }
+                } catch let error as PeerCacheError { #expect(error.code == .peerUnreachable) }
+            }
+        }
+        return hasWaited.withLock { $0 }
+    }
+
+    /// The owner stalls for less time than the connection needs to declare it silent, so only the call's deadline can end the read.
+    @Test(arguments: [false, true]) func readGivesUpOnAnUnresponsiveOwner(isRetry: Bool) async throws {
+        try await eventually("the read gives up") {
+            let refuses = Lock(isRetry)
+            return try await !readWaitsForOwner { id, connection in
+                if refuses.withLock({ exchange(&$0, with: false) }) { return connection.respond(WireResponse(id: id, status: .notOwner)) }
+                Thread.sleep(forTimeInterval: 1.45)
+                connection.respond(WireResponse(id: id, status: .absent))
+            }
+        }
+    }
+
+    @Test func readKeepsWaitingForAResponsiveOwner() async throws {
+        try await eventually("the read gets the owner's answer") {
+            try await readWaitsForOwner { id, connection in
+                Task {
+                    try await Task.sleep(for: .seconds(3))
+                    connection.respond(WireResponse(id: id, status: .absent))
+                }
+            }
+        }
+    }
+}

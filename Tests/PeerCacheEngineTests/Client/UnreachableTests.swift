@@ -1,0 +1,111 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheQuorum
+@testable import PeerCacheRPC
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Reads of values that only silent peers have.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct UnreachableTests {
+    private func outcome(_ read: () async throws -> String?) async -> String {
+        do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
+    }
+
+    /// The owner stays a member: if it were replaced, its successor would know that the values are lost.
+    @Test func sessionsAreNotTakenForMissing() async throws {
+        try await runAlone(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
+            func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
+                let options = CacheOptions(copies: 1, nearFor: .zero, loadTimeout: .milliseconds(100), throwsIfUnreachable: throwing)
+                return peer.cache(name, key: Int.self, value: String.self, options: options)
+            }
+            let sessions = cache("sessions", throwing: true), pages = cache("pages", throwing: false)
+            let holdsNothing: ScriptedPeer.Answer = { request, connection in
+                guard request.kind == .claim else { return false }
+                Reply(id: request.id, connection: connection).send(
+                    .body(ByteBuffer(bytes: PageWriter.claimAnswer(ClaimAnswer(), floors: []))))
+                return true
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: holdsNothing) { _, _ in
+                try await eventually("both are placed") {
+                    peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
+                }
+                func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
+                    try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) == isOwn })
+                }
+                let session = try key(of: sessions, isOwn: false), page = try key(of: pages, isOwn: false)
+                #expect(await outcome { try await sessions.get(session) } == "peerUnreachable")
+                #expect(await outcome { try await sessions.getIfPresent(session) } == "peerUnreachable")
+                #expect(await outcome { try await pages.get(page) } == "nil")
+                #expect(try await sessions.get(key(of: sessions, isOwn: true)) == nil, "its owner answers")
+            }
+        }
+    }
+
+    @Test func anOwnerThatStopsHasNotSaidThatTheValueIsMissing() async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
+            let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
+                try await eventually("it owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
+                #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
+            }
+        }
+    }
+
+    /// It owns all keys, and has none of their values.
+    @Test func aPeerThatSearchesDoesNotKnowWhatIsMissing() async throws {
+        let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
+        let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
+        peer.cluster.life.enter(.searching(peer.transport, waitingEnds: nil))
+        let alone = try Placement.build(members: [PlacementMember(id: peer.cluster.me)], digest: 1, ranks: 1)
+        peer.cluster.table.publish(Routing(placement: alone, me: peer.cluster.me, view: nil))
+        #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
+        #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
+    }
+
+    /// As a storage for sessions does that is made while its peer runs.
+    @Test func aCacheThatOthersHaveIntroducedThrowsToo() async throws {
+        try await withTestCluster(2) { cluster in
+            let options = CacheOptions(throwsIfUnreachable: true)
+            _ = ByteCache(cluster.peers[1], "sessions", options: options)
+            try await eventually("it is known") { cluster.peers[0].engine.caches["sessions"] != nil }
+            #expect(ByteCache(cluster.peers[0], "sessions", options: options).core.throwsIfUnreachable)
+        }
+    }
+
+    /// On a busy machine such answers took all the time that was left.
+    @Test func claimsWhoseAskersHaveGivenUpAreNotAnswered() async throws {
+        try await withTestCluster(2) { cluster in
+            try await cluster.settle()
+            let peer = cluster.peers[0], asker = cluster.peers[1].cluster.me
+            #expect(
+                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: peer.cluster.table.routing.digest, until: 0)
+                    == nil)
+            #expect(
+                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: peer.cluster.table.routing.digest, until: .max)
+                    != nil)
+        }
+    }
+
+    @Test func expiredSealRequestsAreNotAnswered() async throws {
+        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), scheme = try #require(options.scheme)
+        try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
+            _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
+        } _: { cluster in
+            let peer = cluster.peers[0], seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
+            func answer(until deadline: Int64) async -> SealAnswer? {
+                await withCheckedContinuation { continuation in
+                    peer.voters.answer(seal, scheme, until: deadline) { continuation.resume(returning: $0) }
+                }
+            }
+            #expect(await answer(until: 0) == nil)
+            #expect(await answer(until: .max) != nil)
+        }
+    }
+}

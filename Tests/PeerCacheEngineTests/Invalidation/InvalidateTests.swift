@@ -1,0 +1,116 @@
+@testable import PeerCache
+@testable import PeerCacheEngine
+import PeerCacheStore
+import PeerCacheTesting
+import Synchronization
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// `invalidate` while owners do not answer.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct InvalidateTests {
+    private static let keys = Array(0..<60)
+
+    /// Caches whose loader reads a database, of which all rows have the same value.
+    private func caches(_ cluster: TestCluster, _ database: Row) -> [Cache<Int, String>] {
+        cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) { _ in database.value } }
+    }
+
+    private final class Row: Sendable {
+        private let state = Mutex("old")
+        var value: String {
+            get { state.withLock(\.self) }
+            set { state.withLock { $0 = newValue } }
+        }
+    }
+
+    @Test func whatNoOwnerConfirmsIsRepeated() async throws {
+        let database = Row()
+        try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
+            let caches = caches(cluster, database)
+            try await cluster.settle()
+            for cache in caches { #expect(try await cache.getMany(Self.keys).count == Self.keys.count) }
+            try await cluster.pause(cluster.peers[2])
+            database.value = "new"
+            await caches[0].invalidate(Self.keys)
+            #expect(cluster.peers[0].engine.pendingRemovals.waiting > 0, "all owners have answered: nothing was tested")
+            for key in Self.keys {
+                let value = try await caches[0].get(key)
+                #expect(value == "new", "key \(key)")
+                #expect(caches[0].peek(key) != "old", "key \(key)")
+            }
+            #expect(Set(try await caches[0].getMany(Self.keys).values) == ["new"])
+            try await cluster.resume(cluster.peers[2])
+            try await eventually("all owners know") { cluster.peers[0].engine.pendingRemovals.isIdle }
+            for cache in caches {
+                for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
+            }
+        }
+    }
+
+    @Test func tagsAreRepeatedToo() async throws {
+        let database = Row()
+        try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
+            let caches = caches(cluster, database)
+            try await cluster.settle()
+            for key in Self.keys { try await caches[0].set(key, "old", tags: ["all"]) }
+            try await cluster.pause(cluster.peers[2])
+            database.value = "new"
+            await caches[0].invalidate(tagged: "all")
+            #expect(cluster.peers[0].engine.pendingRemovals.waiting == 1)
+            try await cluster.resume(cluster.peers[2])
+            try await eventually("all members know") { cluster.peers[0].engine.pendingRemovals.isIdle }
+            for cache in caches {
+                for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
+            }
+        }
+    }
+
+    /// Too many to be remembered one by one: their cache is emptied.
+    @Test func tooManyKeysEmptyTheCache() async throws {
+        try await withTestCluster(1) { cluster in
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core
+            try await cache.set(1, "old")
+            let invalidations = PendingRemovals(
+                cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
+            for key in 0..<1_000 { invalidations.remember(.key(HeldKey(core.key(key.keyBytes), of: core))) }
+            #expect(invalidations.waiting < 100 && invalidations.covers(core.key(1.keyBytes), of: core))
+            #expect(await invalidations.drain(within: .seconds(20)))
+            #expect(try await cache.get(1) == nil)
+        }
+    }
+
+    /// Of a removal without a version its holders keep a floor only. That confirms it.
+    @Test func versionedCachesConfirmIt() async throws {
+        try await withTestCluster(3) { cluster in
+            let codec = ValueCodec<[UInt8]>.json.versioned { _ in 1 }
+            let caches = cluster.peers.map {
+                $0.cache("c", key: Int.self, value: [UInt8].self, codec: codec, options: .init(copies: 3, ackedBy: 2))
+            }
+            try await cluster.settle()
+            for key in 0..<20 { try await caches[0].set(key, [1]) }
+            await caches[0].invalidate(Array(0..<20))
+            #expect(cluster.peers[0].engine.pendingRemovals.isIdle)
+            for cache in caches {
+                let found = try await cache.getMany(0..<20)
+                #expect(found.isEmpty)
+            }
+        }
+    }
+
+    /// What was invalidated again while it was being repeated, or after a write had begun, is not forgotten with that.
+    @Test func laterOnesAreNotForgotten() async throws {
+        try await withTestCluster(1) { cluster in
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core, key = core.key(1.keyBytes)
+            let invalidations = PendingRemovals(
+                cluster: core.cluster, caches: core.replicator.caches, lease: core.replicator.lease, bytesMax: 10_000)
+            invalidations.remember(.key(HeldKey(key, of: core)))
+            let mark = invalidations.mark
+            invalidations.remember(.key(HeldKey(key, of: core)))
+            invalidations.forget(key, of: core, upTo: mark)
+            #expect(invalidations.covers(key, of: core))
+            invalidations.forget(key, of: core, upTo: invalidations.mark)
+            #expect(invalidations.isIdle)
+        }
+    }
+}

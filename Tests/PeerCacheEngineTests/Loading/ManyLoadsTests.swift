@@ -1,0 +1,85 @@
+@testable import PeerCache
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// `getMany` of keys that nobody holds.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ManyLoadsTests {
+    /// Counts how many run at a time.
+    private final class Gauge: Sendable {
+        private let state = Lock((running: 0, most: 0, all: 0))
+        var most: Int { state.withLock { $0.most } }
+        var all: Int { state.withLock { $0.all } }
+
+        func run(_ body: () async throws -> Void) async rethrows {
+            state.withLock { state in
+                state.running += 1
+                state.all += 1
+                state.most = max(state.most, state.running)
+            }
+            defer { state.withLock { $0.running -= 1 } }
+            try await body()
+        }
+    }
+
+    private func caches(
+        _ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero), load: @escaping @Sendable (Int) async throws -> Void
+    ) -> (caches: [Cache<Int, Int>], gauges: [Gauge]) {
+        let gauges = peers.map { _ in Gauge() }
+        let caches = zip(peers, gauges).map { peer, gauge in
+            peer.cache("many", key: Int.self, value: Int.self, codec: .json, options: options) { key -> Int? in
+                try await gauge.run { try await load(key) }
+                return key
+            }
+        }
+        return (caches, gauges)
+    }
+
+    /// Each process has a pool of connections to its database: a load that waits for one longer than `loadTimeout` fails.
+    @Test func everyOwnerLoadsAStatedNumberAtATime() async throws {
+        try await withCluster(of: 3) { peers in
+            let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
+            let found = try await caches[0].getMany(0..<9000)
+            #expect(found.count == 9000 && found.allSatisfy { $0.key == $0.value })
+            #expect(gauges.allSatisfy { 1...64 ~= $0.most }, "\(gauges.map(\.most)) at a time")
+            #expect(gauges.reduce(0) { $0 + $1.all } == 9000)
+        }
+    }
+
+    /// With 8,192 by default, 60,000 keys were too many.
+    @Test func aCallGoesOnWithAsManyLoadsAsThereIsRoomFor() async throws {
+        try await withCluster(of: 2, configure: { $0.limits.loadsMax = 5 }) { peers in
+            let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
+            let found = try await caches[0].getMany(0..<500)
+            #expect(found.count == 500)
+            #expect(gauges.allSatisfy { $0.most <= 5 && $0.all > 0 })
+            #expect(peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRefused == 0 }, "nobody was refused")
+        }
+    }
+
+    /// The owner answers with what it has before the caller's patience ends, and is asked for the rest.
+    @Test func loadsMayTakeLongerThanOneRequest() async throws {
+        try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(3) }) { peers in
+            let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3))  // the caller waits for 4 s
+            let (caches, gauges) = caches(peers, options) { _ in try await ClusterClock.sleep(for: .milliseconds(700)) }
+            let found = try await caches[0].getMany(0..<800)
+            #expect(found.count == 800)
+            #expect(gauges.reduce(0) { $0 + $1.all } == 800, "each was loaded once")
+        }
+    }
+
+    /// What was not begun is not loaded, either.
+    @Test func aCallerThatGivesUpLeavesNoLoadsBehind() async throws {
+        try await withCluster(of: 2) { peers in
+            let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .seconds(1)) }
+            let call = Task { try await caches[0].getMany(0..<3000) }
+            try await eventually("both load") { gauges.allSatisfy { $0.all >= 64 } }
+            call.cancel()
+            await #expect(throws: CancellationError.self) { try await call.value }
+            try await eventually("no load runs") { peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRunning == 0 } }
+            #expect(gauges.allSatisfy { $0.all < 200 }, "\(gauges.map(\.all))")
+        }
+    }
+}

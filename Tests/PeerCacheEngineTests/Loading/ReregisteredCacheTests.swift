@@ -1,0 +1,30 @@
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+import PeerCacheTestTraits
+
+@Suite(.simulated, .timeLimit(.minutes(1))) struct ReregisteredCacheTests {
+    /// A cache of plain bytes gets its types while a caller loads one of its keys. Whoever waits for that load is still told when it takes too long.
+    @Test func loadsOfBeforeEndInTime() async throws {
+        try await withTestCluster(1) { cluster in
+            let peer = cluster.peers[0]
+            var options = CacheOptions()
+            options.loadTimeout = .milliseconds(300)
+            let former = peer.register("c", options: options, types: .untyped, loader: nil), key = former.key([1])
+            guard case .lease = await former.joinLoad(key, offers: true) else {
+                Issue.record("the first caller is to load the key")
+                return
+            }
+            async let other = former.joinLoad(key, offers: false)
+            let typed = peer.cache("c", key: Int.self, value: String.self)
+            #expect(typed.core !== former)
+            guard case .failed(let error as EngineError) = await other else {
+                Issue.record("the load has ended without an error")
+                return
+            }
+            #expect(error.kind == .loadTimedOut)
+        }
+    }
+}

@@ -1,0 +1,208 @@
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// What a read returns while the loader delivers, is slow, fails, or is not there: the table of `Loading.md`.
+@Suite(.simulated) struct StaleTests {
+    typealias Fixture = LoadingFixture
+    typealias Kind = LoadingFixture.Kind
+
+    @Test(arguments: Kind.allCases) func aFreshValueIsTheAnswerWhateverTheLoaderDoes(kind: Kind) async throws {
+        try await Fixture.with(kind) { fixture in
+            fixture.hold("fresh", since: 30)
+            for answer in [TestSource.Answer.value("new"), .failure, .silence] {
+                fixture.source.answers(answer)
+                try await fixture.expect("fresh")
+            }
+            #expect(fixture.source.loads == 0)
+        }
+    }
+
+    @Test(arguments: Kind.allCases) func anExpiredValueStandsInForALoaderThatFails(kind: Kind) async throws {
+        try await Fixture.with(kind) { fixture in
+            for key in 0..<10 { fixture.hold("old", key, since: 90) }
+            fixture.source.answers(.value("new"))
+            try await fixture.expect("new", 0)
+            fixture.source.answers(.failure)
+            let before = fixture.source.loads
+            for _ in 0..<3 { try await fixture.expect("old") }
+            // The machine may be slow: each pause of a second allows one more load.
+            #expect(fixture.source.loads - before <= 3, "it is left alone for a while")
+            let many = try await fixture.caches[0].getMany(1..<10)
+            #expect(many.count == 9 && many.allSatisfy { $0.value == "old" })
+            #expect(fixture.caches.reduce(0) { $0 + $1.core.counters.value(.expiredHits) } >= 9)
+            fixture.hold("older still", 20, since: 121)
+            await fixture.expectFailure(20)
+            // What was removed does not stand in.
+            try await fixture.caches[1].remove(1)
+            await fixture.expectFailure()
+            try await fixture.caches[0].removeAll()
+            await fixture.expectFailure(2)
+            fixture.source.answers(.value("new"))
+            try await fixture.expect("new", 3)
+        }
+    }
+
+    /// The pause after a failure does not make a value last longer.
+    @Test(arguments: Kind.allCases) func theLastAnswerComesAtTheEndOfStaleFor(kind: Kind) async throws {
+        try await Fixture.with(kind) { fixture in
+            fixture.source.answers(.failure)
+            fixture.hold("old", since: 118)
+            try await fixture.expect("old")
+            try await eventually("it is over") {
+                for cache in fixture.caches {
+                    do { _ = try await cache.get(1) } catch { continue }
+                    return false
+                }
+                return true
+            }
+        }
+    }
+
+    @Test(arguments: Kind.allCases) func aSlowLoaderIsNotWaitedFor(kind: Kind) async throws {
+        try await Fixture.with(kind, { $0.softTimeout = .milliseconds(20) }) { fixture in
+            fixture.source.answers(.silence)
+            fixture.hold("old", since: 90)
+            for _ in 0..<3 { try await fixture.expect("old") }
+            #expect(fixture.source.loads == 1, "one load runs for all")
+            // All readers have gone. The load still ends and is stored.
+            fixture.source.answers(.value("new"))
+            try await eventually("it is stored") { try await fixture.caches[0].get(1) == "new" }
+            try await fixture.expect("new")
+            #expect(fixture.source.loads == 1)
+            // Nothing is held: the loader is waited for.
+            fixture.source.answers(.silence)
+            let reader = Task { try await fixture.caches[0].get(2) }
+            try await eventually("it loads") { fixture.source.loads == 2 }
+            try await ClusterClock.sleep(for: .milliseconds(50))
+            fixture.source.answers(.value("late"))
+            #expect(try await reader.value == "late")
+        }
+    }
+
+    /// A removal comes while the loader runs that its readers did not wait for.
+    @Test(arguments: Kind.allCases) func aRemovalMakesARunningRefreshVoid(kind: Kind) async throws {
+        try await Fixture.with(kind, { $0.softTimeout = .zero }) { fixture in
+            fixture.source.answers(.silence)
+            fixture.hold("old", since: 90)
+            try await fixture.expect("old")
+            try await eventually("it loads") { fixture.source.loads == 1 }
+            try await fixture.caches[1].remove(1)
+            fixture.source.answers(.value("from before"))
+            try await eventually("the load has ended") { fixture.peers.allSatisfy { $0.snapshot().caches["c"]?.loadsRunning == 0 } }
+            #expect(fixture.caches.allSatisfy { $0.core.held($0.core.key(1.keyBytes), orExpired: true) == nil })
+            fixture.source.answers(.value("new"))
+            try await fixture.expect("new")
+        }
+    }
+
+    @Test(arguments: Kind.allCases) func aValueIsLoadedAgainBeforeItExpires(kind: Kind) async throws {
+        try await Fixture.with(kind, { ($0.refreshAt, $0.staleFor) = (0.5, .zero) }) { fixture in
+            fixture.source.answers(.silence)
+            fixture.hold("fresh", since: 50)
+            for _ in 0..<3 { try await fixture.expect("fresh") }
+            try await eventually("the loader is called though a fresh value is held") { fixture.source.loads > 0 }
+            for _ in 0..<3 { try await fixture.expect("fresh") }
+            #expect(fixture.source.loads == 1)
+            fixture.source.answers(.value("new"))
+            try await eventually("it is replaced") { try await fixture.caches[0].get(1) == "new" }
+            #expect(fixture.source.loads == 1)
+            // It fails: the value stays, and the loader is left alone.
+            fixture.source.answers(.failure)
+            fixture.hold("fresh", 2, since: 50)
+            for _ in 0..<20 { try await fixture.expect("fresh", 2) }
+            try await eventually("it was tried") { fixture.source.loads > 1 }
+            #expect(fixture.source.loads < 10)
+            // The source has it no more.
+            fixture.source.answers(.value(nil))
+            fixture.hold("gone", 3, since: 50)
+            try await eventually("it is removed") { try await fixture.caches[0].get(3) == nil }
+        }
+    }
+
+    @Test(arguments: Kind.allCases) func thatThereIsNoValueIsRemembered(kind: Kind) async throws {
+        try await Fixture.with(kind, { $0.absentFor = .seconds(60) }) { fixture in
+            try await fixture.expect(nil)
+            fixture.source.answers(.failure)
+            for _ in 0..<3 { try await fixture.expect(nil) }
+            #expect(try await fixture.caches[0].getMany([1]).isEmpty)
+            #expect(fixture.source.loads == 1)
+            try await fixture.caches[1].set(1, "new")
+            try await fixture.expect("new")
+            try await fixture.caches[1].remove(1)
+            await fixture.expectFailure()
+            // A loader's nil removes what is held.
+            fixture.source.answers(.value(nil))
+            fixture.hold("old", 2, since: 90)
+            try await fixture.expect(nil, 2)
+            fixture.source.answers(.failure)
+            try await fixture.expect(nil, 2)
+        }
+    }
+
+    @Test(arguments: Kind.allCases) func withoutALoaderAnExpiredValueIsNone(kind: Kind) async throws {
+        try await Fixture.with(kind, hasLoader: false) { fixture in
+            fixture.hold("old", since: 90)
+            try await fixture.expect(nil)
+            #expect(fixture.caches.allSatisfy { $0.peek(1) == nil })
+            #expect(try await fixture.caches[0].getMany([1]).isEmpty)
+        }
+    }
+
+    /// A deploy replaces the peers one by one while the source is down.
+    @Test(arguments: [10, 100_000]) func expiredValuesSurviveADeploy(bytes: Int) async throws {
+        let value = String(repeating: "x", count: bytes), source = TestSource()
+        source.answers(.failure)
+        let options = CacheOptions(ttl: .seconds(60), nearFor: .zero, staleFor: .seconds(600))
+        func cache(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("c", key: Int.self, value: String.self, options: options) { _ in try await source.load() }
+        }
+        try await withCluster(of: 1) { peers in
+            let first = cache(peers[0])
+            for key in 0..<20 { LoadingFixture(peers: peers, caches: [first], source: source).hold(value, key, since: 90) }
+            let next = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
+            let second = cache(next)
+            try await gracefully(next) {
+                try await eventually("it has joined") { next.readiness.isReady && next.snapshot().memberCount == 2 }
+                for key in 0..<20 { #expect(try await second.get(key) == value) }
+                try await eventually("it holds its copies") {
+                    (0..<20).allSatisfy { second.core.held(second.core.key($0.keyBytes), orExpired: true) != nil }
+                }
+            }
+        }
+    }
+
+    @Test func theSourceMustNotGoBackInTime() async throws {
+        struct Row: Codable, Sendable, Equatable { var version: UInt64 }
+        let row = Lock(Row(version: 5))
+        try await withCluster(of: 1) { peers in
+            let cache = peers[0].cache(
+                "rows", key: Int.self, value: Row.self, codec: .json.versioned { $0.version },
+                options: CacheOptions(ttl: .milliseconds(64), nearFor: .zero, staleFor: .seconds(60))
+            ) { _ in row.withLock { $0 } }
+            #expect(try await cache.get(1) == Row(version: 5))
+            row.withLock { $0.version = 4 }
+            try await ClusterClock.sleep(for: .milliseconds(130))
+            #expect(try await cache.get(1) == Row(version: 5), "a replica that lags behind counts as a failure")
+            row.withLock { $0.version = 6 }
+            try await eventually("it has caught up") { try await cache.get(1) == Row(version: 6) }
+        }
+    }
+
+    @Test func optionsHaveBounds() async throws {
+        let impossible: [CacheOptions] = [
+            .init(refreshAt: 1), .init(refreshAt: -0.1), .init(refreshAt: .nan), .init(staleFor: .seconds(-1)),
+            .init(staleFor: .seconds(400 * 86_400)), .init(softTimeout: .seconds(-1)), .init(absentFor: .seconds(-1)),
+        ]
+        for options in impossible {
+            let peer = try CachePeer(configuration: testConfiguration())
+            let cache = peer.cache("c", key: Int.self, value: String.self, options: options)
+            try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
+        }
+    }
+}

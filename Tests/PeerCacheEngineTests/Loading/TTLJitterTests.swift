@@ -1,0 +1,71 @@
+import PeerCacheCore
+import PeerCacheStore
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Values that were stored together end one after another, each with all of its copies.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TTLJitterTests {
+    private static let keys = Array(0..<120)
+
+    /// Milliseconds from the stamp to the end, at all holders, by key.
+    private func lives(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
+        var lives: [Int] = []
+        for key in keys {
+            var ends: [(stamp: Stamp, expiry: Tick?)] = []
+            try await eventually("all have key \(key)") {
+                ends = fixture.caches.compactMap { cache in
+                    cache.core.key(key.keyBytes).withView { cache.core.heldInfo($0) }.map { ($0.stamp, $0.expiry) }
+                }
+                return ends.count == fixture.caches.count && Set(ends.map(\.stamp)).count == 1
+            }
+            #expect(Set(ends.map(\.expiry)).count == 1, "copies of key \(key) end at different moments")
+            guard let (stamp, expiry) = ends.first, let expiry else {
+                Issue.record("key \(key) does not end")
+                continue
+            }
+            lives.append(Int(Tick(milliseconds: stamp.milliseconds).distance(to: expiry)) * Int(Tick.milliseconds))
+        }
+        return lives
+    }
+
+    private func expectJitter(_ lives: [Int], sourceLocation: SourceLocation = #_sourceLocation) {
+        // The clock of the store has steps of 64 ms, and a batch is sent before it is stored.
+        #expect(lives.allSatisfy { 29_800...60_064 ~= $0 }, "\(lives)", sourceLocation: sourceLocation)
+        #expect(Set(lives.map { $0 / 3_000 }).count >= 8, "\(lives)", sourceLocation: sourceLocation)
+    }
+
+    @Test(arguments: LoadingFixture.Kind.allCases) func whatIsStoredTogetherEndsApart(kind: LoadingFixture.Kind) async throws {
+        try await LoadingFixture.with(kind, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
+            let cache = fixture.caches[0], keys = Self.keys
+            fixture.source.answers(.value("loaded"))
+            #expect(try await cache.getMany(keys).count == keys.count)
+            expectJitter(try await lives(keys, fixture))
+            try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "set") }))
+            expectJitter(try await lives(keys, fixture))
+            for key in keys { try await cache.set(key, "again") }
+            expectJitter(try await lives(keys, fixture))
+            for key in keys { try await cache.set(key, "exact", ttl: .seconds(50)) }
+            #expect(try await lives(keys, fixture).allSatisfy { 49_900...50_064 ~= $0 })
+        }
+    }
+
+    @Test func changesEndApartToo() async throws {
+        try await LoadingFixture.with(.fast, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
+            let cache = fixture.caches[0], keys = Self.keys
+            for key in keys { try await cache.update(key) { $0 = "new" } }
+            expectJitter(try await lives(keys, fixture))
+            for key in keys { #expect(try await cache.getOrLoad(key + 1000) { "mine" } == "mine") }
+            expectJitter(try await lives(keys.map { $0 + 1000 }, fixture))
+        }
+    }
+
+    @Test(arguments: [-0.1, 1, .nan, .infinity]) func impossibleSharesAreRefused(share: Double) async throws {
+        let error = #expect(throws: PeerCacheError.self) { try CacheOptions(ttlJitter: share).validate(cache: "c") }
+        #expect(error?.code == .invalidConfiguration && error?.message.contains("ttlJitter") == true)
+    }
+}

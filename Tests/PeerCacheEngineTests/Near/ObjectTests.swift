@@ -1,0 +1,90 @@
+import Logging
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Values that are objects of a class: what one reader does to its object is not seen by the others.
+@Suite(.simulated) struct ObjectTests {
+    private final class Row: Codable, @unchecked Sendable {  // unchecked: the tests change an object in one task only
+        var text: String
+        init(_ text: String) { self.text = text }
+    }
+
+    @Test func eachReaderGetsAnObjectOfItsOwn() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self) { _ in Row("row") } }
+            for key in 0..<6 {
+                for cache in caches + caches {
+                    async let first = cache.get(key)
+                    async let second = cache.get(key)
+                    for row in try await [first, second, cache.getMany([key])[key], cache.getOrLoad(key) { nil }] {
+                        #expect(row?.text == "row")
+                        row?.text = "changed by a reader"
+                    }
+                    if let row = cache.peek(key) {
+                        #expect(row.text == "row")
+                        row.text = "changed by a reader"
+                    }
+                }
+                let written = Row("written")
+                try await caches[0].set(key, written)
+                written.text = "changed by the writer"
+                #expect(try await caches[0].get(key)?.text == "written")
+            }
+        }
+    }
+
+    @Test func elementsOfCollectionsAreObjectsToo() async throws {
+        try await withCluster(of: 1) { peers in
+            let cache = peers[0].cache("lists", key: Int.self, value: [Row].self) { _ in [Row("row")] }
+            for _ in 0..<3 {
+                let rows = try await cache.get(1)
+                #expect(rows?.map(\.text) == ["row"])
+                rows?.first?.text = "changed"
+            }
+        }
+    }
+
+    /// Near copies in the process that does not own the key.
+    @Test func theSameObjectIsReadWhereTheOptionsAllowIt() async throws {
+        try await withCluster(of: 2) { peers in
+            let options = CacheOptions(nearFor: .seconds(60), sharesObjects: true)
+            let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") } }
+            for key in 0..<6 {
+                let first = try await caches[0].get(key), second = try await caches[0].get(key)
+                #expect(first != nil && first === second)
+            }
+        }
+    }
+
+    /// Its readers decode near copies, and ask nobody.
+    @Test func objectsHaveNearCopies() async throws {
+        try await withCluster(of: 2) { peers in
+            let options = CacheOptions(nearFor: .seconds(60))
+            let cache = peers[0].cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") }
+            for key in 0..<6 {
+                let before = cache.core.counters.value(.nearHits)
+                try await eventually("a near copy answers") {
+                    try await cache.get(key)?.text == "row" && cache.core.counters.value(.nearHits) > before
+                }
+            }
+        }
+    }
+
+    @Test func theLogSaysOnceThatValuesAreObjects() throws {
+        let log = RecordedLog()
+        let peer = try CachePeer.alone {
+            $0.logger = log.logger
+            $0.logger.logLevel = .notice
+        }
+        for _ in 0..<2 { _ = peer.cache("rows", key: Int.self, value: [Int: Row?].self) }
+        _ = peer.cache("shared", key: Int.self, value: Row.self, options: .init(sharesObjects: true))
+        _ = peer.cache("texts", key: Int.self, value: [String?].self)
+        let lines = log.lines.filter { $0.contains("sharesObjects") }
+        #expect(lines.count == 1 && lines[0].contains("rows"), "\(lines)")
+    }
+}

@@ -1,0 +1,141 @@
+import NIOCore
+@testable import PeerCache
+@testable import PeerCacheRPC
+@testable import PeerCacheEngine
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Writes whose turn comes after their callers have given up, as at a peer that stood still meanwhile.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct LateWriteTests {
+    /// Asks for a write that began that many milliseconds ago, or will so.
+    private func write(
+        _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, begun milliseconds: Int64, deadline: UInt32
+    ) async throws -> ResponseStatus {
+        let core = caller.core, now = Int64(ClusterClock.wallMilliseconds)
+        let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
+        let message = core.message(.write(begun: stamp, fence: .zero, keepsNear: false), key: key.keyBytes, content: content)
+        return try await send(message, from: core.cluster, to: owner, timeoutMilliseconds: deadline)
+    }
+
+    /// Sends a request that claims another timeout than the time for which this test waits.
+    private func send(_ message: Message, from cluster: Cluster, to owner: CachePeer, timeoutMilliseconds: UInt32) async throws
+        -> ResponseStatus
+    {
+        let connection = try #require(cluster.directory.connection(to: owner.cluster.me))
+        return try await connection.call(
+            deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000, large: message.content?.large
+        ) {
+            message.encode(id: $0, timeoutMilliseconds: timeoutMilliseconds, into: &$1)
+        }.get().status
+    }
+
+    private func value(_ text: String) throws -> Content {
+        .value(ByteBuffer(bytes: Array(text.utf8)), ttl: nil, isFill: false)
+    }
+
+    /// Two holders: the second one's cache, and a key that the first owns.
+    private func withOwner(ackedBy acks: Int, _ body: (CachePeer, Cache<Int, String>, Int) async throws -> Void) async throws {
+        let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
+            let key = try #require((0..<100).first { peers[0].cluster.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
+            try await body(peers[0], caches[1], key)
+        }
+    }
+
+    @Test(arguments: [1, 2]) func whatComesTooLateIsNotDone(ackedBy acks: Int) async throws {
+        try await withOwner(ackedBy: acks) { owner, cache, key in
+            try await cache.set(key, "old")
+            let values = ["new", String(repeating: "n", count: 300_000)]
+            for content in try values.map(value) + [.tombstone()] {
+                let status = try await write(content, of: key, at: owner, by: cache, begun: -5_000, deadline: 2_000)
+                #expect(status == .tooLate)
+                #expect(try await cache.get(key) == "old")
+            }
+            // However long its caller would wait: for an owner that says nothing it does not.
+            let status = try await write(try value("new"), of: key, at: owner, by: cache, begun: -5_000, deadline: 60_000)
+            #expect(status == .tooLate)
+        }
+    }
+
+    /// The first attempt of a `set` is stuck on a connection. The caller repeats it on another one, and then removes the key.
+    @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
+        try await withOwner(ackedBy: acks) { owner, cache, key in
+            let core = cache.core, first = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0), content = try value("v")
+            func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
+                let message = core.message(.write(begun: begun, fence: fence, keepsNear: false), key: key.keyBytes, content: content)
+                // Without a deadline, only the fence can reject the attempt.
+                return try await self.send(message, from: core.cluster, to: owner, timeoutMilliseconds: 0)
+            }
+            let later = Stamp(clock: core.cluster.clock.mint(above: 0), origin: 0)
+            #expect(try await send(content, begun: later, fence: first) == .ok)
+            try await cache.remove(key)
+            #expect(try await send(content, begun: first, fence: .zero) == .notOwner)
+            #expect(try await cache.get(key) == nil)
+
+            // A fence in the future would block the writes of all peers.
+            #expect(try await send(content, begun: later, fence: Stamp(clock: .max, origin: 0)) == .ok)
+        }
+    }
+
+    @Test(arguments: [false, true]) func writesCarryTheStartOfTheLastUnansweredAttempt(isBatch: Bool) async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+            let requests = Lock<[(begun: Stamp, fence: Stamp)]>([])
+            let ignoreFirst: ScriptedPeer.Answer = { request, _ in
+                guard [.set, .setMany, .remove].contains(request.kind) else { return false }
+                return requests.withLock { requests in
+                    requests.append((request.stamp, request.guardStamp))
+                    return requests.count == 1
+                }
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreFirst) { _, _ in
+                let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+                if isBatch { try? await cache.setMany([1: "v", 2: "v"]) } else { try? await cache.set(1, "v") }
+                try await eventually("a later write is answered") { (try? await cache.remove(1)) != nil }
+            }
+            let first = try #require(requests.withLock { $0.first }), later = requests.withLock { $0.dropFirst() }
+            #expect(first.fence == .zero)
+            #expect(!later.isEmpty && later.allSatisfy { $0.fence >= first.begun })
+        }
+    }
+
+    @Test(arguments: [1, 2]) func whatSomebodyWaitsForIsDone(ackedBy acks: Int) async throws {
+        try await withOwner(ackedBy: acks) { owner, cache, key in
+            for (milliseconds, deadline) in [(-500, 60_000), (5_000, 1), (-5_000, 0)] as [(Int64, UInt32)] {
+                let new = "\(milliseconds) \(deadline)"
+                let status = try await write(try value(new), of: key, at: owner, by: cache, begun: milliseconds, deadline: deadline)
+                #expect(status == .ok)
+                #expect(try await cache.get(key) == new)
+                #expect(try await write(.tombstone(), of: key, at: owner, by: cache, begun: milliseconds, deadline: deadline) == .ok)
+                #expect(try await cache.get(key) == nil)
+            }
+            // Long values take their time.
+            let long = String(repeating: "n", count: 300_000)
+            #expect(try await write(try value(long), of: key, at: owner, by: cache, begun: -5_000, deadline: 60_000) == .ok)
+            #expect(try await cache.get(key) == long)
+        }
+    }
+
+    /// What a caller sends says when it began, so that the time in its own queues counts.
+    @Test func aCallSaysWhenItBegan() async throws {
+        try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
+            let before = peer.cluster.clock.reading(), stamps = Lock<[Stamp]>([])
+            let note: ScriptedPeer.Answer = { request, _ in
+                if request.kind == .set || request.kind == .remove { stamps.withLock { $0.append(request.stamp) } }
+                return false
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: note) { _, _ in
+                let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+                try await cache.set(1, "v")
+                try await cache.remove(1)
+            }
+            let after = peer.cluster.clock.reading()
+            #expect(stamps.withLock { $0.count } == 2)
+            #expect(stamps.withLock { $0.allSatisfy { before <= $0.clock && $0.clock <= after } })
+        }
+    }
+}

@@ -1,0 +1,112 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import PeerCacheTransport
+import Synchronization
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// A new owner answers reads with the previous owner's values while it is still fetching their slots.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct TakeoverReadTests {
+    private static let value = String(repeating: "x", count: 2_000)
+
+    private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
+        peer.cache(
+            "rows", key: Int.self, value: String.self, codec: .utf8,
+            options: .init(copies: 1, nearFor: .seconds(600), throwsIfUnreachable: true))
+    }
+
+    /// Passes `body` the old peer, a newcomer, and keys that the newcomer needs about a minute to reach in the background.
+    private func duringTakeover(_ body: (_ old: CachePeer, _ newcomer: CachePeer, _ keys: [Int]) async throws -> Void) async throws {
+        try await runAlone(testConfiguration { $0.memory = .megabytes(64) }) { old in
+            for key in 0..<6_000 { try await Self.rows(old).set(key, Self.value, tags: ["all"]) }
+            let configuration = testConfiguration(seeds: [try #require(old.address)]) {
+                ($0.transferRate, $0.handOverTimeout) = (.bytes(64 << 10), .zero)
+            }
+            let newcomer = try CachePeer(configuration: configuration)
+            _ = Self.rows(newcomer)
+            try await gracefully(newcomer) {
+                try await eventually("the transfer has begun") { newcomer.cluster.counters.value(.bytesPulled) > 0 }
+                let owned = (0..<6_000).filter { newcomer.cluster.table.routing.isOwned(hash($0, newcomer)) }
+                try await body(old, newcomer, owned.sorted { hash($0, newcomer) < hash($1, newcomer) }.suffix(20))
+            }
+        }
+    }
+
+    private func hash(_ key: Int, _ peer: CachePeer) -> UInt64 { Self.rows(peer).core.hash(key.keyBytes) }
+
+    @Test func hitsDoNotWaitForTheirSlots() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            for peer in [old, newcomer] {
+                for key in keys { try await Self.rows(peer).expect(key, Self.value) }
+                #expect(try await Self.rows(peer).getMany(keys).count == keys.count)
+            }
+            // On a busy machine a forwarded read can time out, and its slot is then fetched.
+            #expect(keys.count { newcomer.engine.replicator.isServing(hash($0, newcomer)) } < keys.count / 2)
+        }
+    }
+
+    @Test func missWaitsForItsSlot() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            let lowest = hash(keys[0], newcomer), routing = newcomer.cluster.table.routing
+            let missing = try #require((6_000..<99_000).first { hash($0, newcomer) > lowest && routing.isOwned(hash($0, newcomer)) })
+            try await Self.rows(old).expect(missing, nil)
+            #expect(newcomer.engine.replicator.isServing(hash(missing, newcomer)))
+        }
+    }
+
+    @Test func readsSeeWritesThatFollowAForwardedRead() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            for peer in [old, newcomer] {
+                for key in keys + keys { try await Self.rows(peer).expect(key, Self.value) }
+            }
+            try await Self.rows(newcomer).set(keys[0], "new")
+            try await Self.rows(old).remove(keys[1])
+            for peer in [old, newcomer] {
+                try await eventually("the writes are visible") { try await Self.rows(peer).getMany(Array(keys[...1])) == [keys[0]: "new"] }
+            }
+        }
+    }
+
+    @Test func largeValueWaitsForItsSlot() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            let cache = Self.rows(old).core, large = String(repeating: "x", count: WireLimits.chunkBytes + 1)
+            var found = try #require(cache.held(cache.key(keys[0].keyBytes)))
+            (found.bytes, found.stamp) = (ByteBuffer(string: large), found.stamp.successor)
+            cache.takeIn(found, as: cache.key(keys[0].keyBytes))
+            try await Self.rows(old).expect(keys[0], large)
+            #expect(newcomer.engine.replicator.isServing(hash(keys[0], newcomer)))
+        }
+    }
+
+    @Test func readsBeyondTheLimitWaitForTheirSlots() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            try await Self.rows(old).expect(keys[0], Self.value)
+            let others = newcomer.engine.replicator.forwardedReads.exchange(KeyOwner.maxForwardedReads, ordering: .relaxed)
+            #expect(others == 0)
+            try await Self.rows(old).expect(keys[19], Self.value)
+            #expect(newcomer.engine.replicator.isServing(hash(keys[19], newcomer)))
+        }
+    }
+
+    @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfItsRemoval() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            Self.rows(newcomer).core.clearHere(upTo: newcomer.cluster.mint(above: .zero))
+            for key in keys { try await Self.rows(old).expect(key, nil) }
+        }
+    }
+
+    @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfTheRemovalOfItsTag() async throws {
+        try await duringTakeover { old, newcomer, keys in
+            let cache = Self.rows(old).core, clock = newcomer.cluster.mint(above: .zero).clock
+            let tag = cache.tagNames.hash("all")
+            Self.rows(newcomer).core.removeHere([TagRemovalRecord(tag: tag, clock: clock)])
+            for key in keys { try await Self.rows(old).expect(key, nil) }
+        }
+    }
+}

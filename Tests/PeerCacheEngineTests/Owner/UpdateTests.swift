@@ -1,0 +1,235 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import PeerCacheStore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Changes at a key's owner: no other write comes between, and none counts twice.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct UpdateTests {
+    private func counters(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) -> [Cache<Int, Int>] {
+        peers.map { $0.cache("counters", key: Int.self, value: Int.self, options: options) }
+    }
+
+    /// A key that the first peer owns.
+    private func owned(by peer: CachePeer, _ cache: UntypedCache) throws -> Int {
+        try #require((0..<200).first { peer.cluster.table.routing.isOwned(cache.hash($0.keyBytes)) })
+    }
+
+    @Test(arguments: [1, 2]) func countsOfAllPeersAddUp(ackedBy: Int) async throws {
+        // On a busy machine a turn takes its time.
+        try await withCluster(of: 3, configure: { $0.requestTimeout = .seconds(60) }) { peers in
+            let caches = counters(peers, .init(copies: 3, ackedBy: ackedBy, nearFor: .zero)),
+                placement = peers[0].snapshot().placementDigest
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for task in 0..<12 {
+                    group.addTask {
+                        for step in 0..<50 { try await caches[task % 3].update(step % 4) { $0 = ($0 ?? 0) + 1 } }
+                    }
+                }
+                try await group.waitForAll()
+            }
+            var sum = 0
+            for key in 0..<4 { sum += try await caches[0].get(key) ?? 0 }
+            #expect(sum == 600, "\(placement == peers[0].snapshot().placementDigest ? "the same" : "other") members")
+        }
+    }
+
+    @Test func theClosureDecides() async throws {
+        struct Refused: Error {}
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) { _ in "loaded" } }
+            for key in 0..<20 {
+                for cache in caches {
+                    #expect(try await cache.update(key) { $0 } == nil, "nothing is loaded")
+                    #expect(try await cache.update(key) { $0 = $0 ?? "first" } == ())
+                    #expect(
+                        try await cache.update(key) { value in
+                            value = value ?? "second"; return value
+                        } == "first")
+                    await #expect(throws: Refused.self) {
+                        try await cache.update(key) {
+                            $0 = "x"; throw Refused()
+                        }
+                    }
+                    let last = try await cache.update(key) { value in
+                        defer { value = nil }
+                        return value
+                    }
+                    #expect(last == "first")
+                    #expect(try await cache.touch(key) == nil)
+                }
+            }
+        }
+    }
+
+    @Test func whatCameBetweenIsSeen() async throws {
+        try await withCluster(of: 1) { peers in
+            let cache = counters(peers)[0], key = cache.core.key(7.keyBytes), owner = cache.core.owner
+            func value(_ byte: UInt8) -> Content { .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false) }
+            for other in [value(2), .tombstone()] {
+                try await cache.set(7, 1)
+                let look = try #require(await owner.look(at: key))
+                _ = owner.store(KeyOwner.Write(content: other), to: key)
+                #expect(owner.store(KeyOwner.Write(content: value(3), look: look), to: key).status == .overtaken)
+            }
+            let look = try #require(await owner.look(at: key))
+            #expect(look.found == nil)
+            try await cache.removeAll()
+            #expect(owner.store(KeyOwner.Write(content: value(3), look: look), to: key).status == .overtaken)
+        }
+    }
+
+    /// The end is a tick of the store, the same after a thousand increments from here and from elsewhere.
+    @Test func aCounterKeepsItsEnd() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
+            let key = try owned(by: peers[0], caches[0].core), hashed = caches[0].core.key(key.keyBytes)
+            func end() -> Tick? { hashed.withView { caches[0].core.heldInfo($0)?.expiry } }
+            try await caches[1].update(key) { $0 = 0 }
+            let first = try #require(end())
+            for step in 0..<1_000 { try await caches[step % 2].update(key) { $0? += 1 } }
+            #expect(end() == first)
+            #expect(try await caches[1].get(key) == 1_000)
+            try await caches[1].update(key, ttl: .seconds(3_000)) { $0? += 1 }
+            #expect(first.distance(to: try #require(end())) > 10_000)
+            try await caches[1].set(key, 5, ttl: .seconds(100_000))
+            let later = end()
+            try await caches[0].update(key) { $0? += 1 }
+            #expect(end() == later)
+        }
+    }
+
+    @Test func touchingLetsLive() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
+            let key = try owned(by: peers[0], caches[0].core), hashed = caches[0].core.key(key.keyBytes)
+            func held() -> EntryInfo? { hashed.withView { caches[0].core.heldInfo($0) } }
+            for cache in caches {
+                #expect(try await cache.touch(key) == nil)
+                try await cache.set(key, 5)
+                let first = try #require(held())
+                #expect(try await cache.touch(key) == 5)
+                #expect(held() == first, "an eighth of its life is not over")
+                #expect(try await cache.touch(key, ttl: .seconds(1_200)) == 5)
+                let second = try #require(held())
+                #expect(second.stamp > first.stamp && second.valueBytes == first.valueBytes)
+                #expect(try #require(first.expiry).distance(to: try #require(second.expiry)) > 1_000)
+                try await cache.touch(key, ttl: .seconds(100))
+                #expect(try #require(first.expiry).distance(to: try #require(held()?.expiry)) < 0)
+                #expect(try await cache.touch(key, ttl: .zero) == 5)
+                #expect(try await cache.get(key) == nil)
+            }
+        }
+    }
+
+    /// Peers come and go while others count. What ends as `.indeterminate` may have counted, once.
+    @Test func countsSurviveHandOver() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = counters(peers), isOver = Lock(false)
+            let counting = Task {
+                var sure = 0, unsure = 0
+                while !isOver.withLock({ $0 }) {
+                    for key in 0..<100 {
+                        do {
+                            try await caches[key % 2].update(key) { $0 = ($0 ?? 0) + 1 }
+                            sure += 1
+                        } catch let error as PeerCacheError where error.code == .indeterminate { unsure += 1 }
+                    }
+                }
+                return (sure, unsure)
+            }
+            for _ in 0..<2 {
+                let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
+                _ = counters([third])
+                try await gracefully(third) {
+                    try await eventually("three members, all settled", seconds: 50) {
+                        (peers + [third]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
+                    }
+                }
+                try await eventually("two members", seconds: 50) {
+                    peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 }
+                }
+            }
+            isOver.withLock { $0 = true }
+            let (sure, unsure) = try await counting.value
+            var sum = 0
+            for key in 0..<100 { sum += try await caches[0].get(key) ?? 0 }
+            #expect(sure > 100)
+            #expect(sure...sure + unsure ~= sum)
+        }
+    }
+
+    // MARK: Errors
+
+    /// A peer that holds nothing, and the owner of everything, which answers `look` and does with `change` what the script says.
+    private func withOwner(
+        look: ResponseStatus = .absent, change: ResponseStatus? = nil,
+        _ body: (Cache<Int, Int>, ScriptedPeer, PeerConnection) async throws -> Void
+    ) async throws {
+        let configuration = testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(300)) }
+        try await runAlone(configuration) { peer in
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .look ? look : $0 == .change ? change : nil }) {
+                owner, connection in
+                try await body(counters([peer], .init(copies: 1, nearFor: .zero))[0], owner, connection)
+            }
+        }
+    }
+
+    @Test func whatMayHaveCountedIsNotSentAgain() async throws {
+        try await withOwner { cache, owner, connection in
+            try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
+            #expect(owner.count(of: .change) == 1)
+            let update = Task { try await cache.update(1) { $0 = 1 } }
+            try await eventually("it has the change") { owner.count(of: .change) == 2 }
+            connection.close(.idle)
+            try await expectError(.indeterminate) { try await update.value }
+            #expect(owner.count(of: .change) == 2)
+        }
+    }
+
+    @Test func refusalsKeepTheirMeaning() async throws {
+        try await withOwner(change: .overtaken) { cache, owner, _ in
+            try await expectError(.overloaded) { try await cache.update(1) { $0 = 1 } }
+            #expect(owner.count(of: .change) > 1)
+        }
+        try await withOwner(change: .timedOut) { cache, owner, _ in
+            try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
+            #expect(owner.count(of: .change) == 1)
+        }
+        // As a peer of an older version says.
+        try await withOwner(look: .unsupported) { cache, owner, _ in
+            try await expectError(.incompatibleCache) { try await cache.update(1) { $0 = 1 } }
+            try await expectError(.incompatibleCache) { try await cache.touch(1) }
+            #expect(owner.count(of: .change) == 0)
+        }
+    }
+
+    @Test func strictAndVersionedCachesRefuseWhatTheyCannotDo() async throws {
+        try await withCluster(of: 1, configure: { $0.minimumPeers = 1 }) { peers in
+            let strict = counters(peers, .init(copies: 3, readFrom: 2, ackedBy: 2))[0]
+            try await expectError(.invalidConfiguration) { try await strict.update(1) { $0 = 1 } }
+            let codec = ValueCodec<Int>.json.versioned { UInt64($0) }
+            let versioned = peers[0].cache("v", key: Int.self, value: Int.self, codec: codec)
+            try await versioned.update(1) { $0 = 5 }
+            try await versioned.update(1) { $0 = 4 }
+            #expect(try await versioned.get(1) == 5)
+            try await expectError(.invalidConfiguration) { try await versioned.update(1) { $0 = nil } }
+        }
+    }
+
+    @Test func limitsHold() async throws {
+        try await withCluster(of: 1) { peers in
+            let cache = peers[0].cache("c", key: String.self, value: [UInt8].self)
+            try await expectError(.keyTooLong) { try await cache.update(String(repeating: "k", count: 1_025)) { $0 = [] } }
+            try await expectError(.valueTooLarge) { try await cache.update("k") { $0 = [UInt8](repeating: 0, count: 8 << 20) } }
+            #expect(try await cache.get("k") == nil)
+        }
+    }
+}

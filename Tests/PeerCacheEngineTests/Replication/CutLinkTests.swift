@@ -1,0 +1,74 @@
+@testable import PeerCache
+@testable import PeerCacheEngine
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Copies of an owner that they have no connection to, while it may live and take writes of others.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct CutLinkTests {
+    private let ghost = PeerID(high: 1, low: 1)
+
+    /// Two peers with copies of a key, and which believe that a third one, which nobody is connected to, owns it.
+    private func withGhost(
+        loader: (@Sendable (Int) async throws -> String?)? = nil,
+        _ body: ([Cache<Int, String>], Int, _ believe: () -> Void) async throws -> Void
+    ) async throws {
+        try await withCluster(of: 2) { peers in
+            let options = CacheOptions(copies: 3, nearFor: .zero)
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
+            let members = (peers.map(\.cluster.me) + [ghost]).map { PlacementMember(id: $0) }
+            let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)
+            let key = try #require((0..<1_000).first { placement.owner(of: Slot(hash: caches[0].core.hash($0.keyBytes))) == ghost })
+            try await caches[0].set(key, "v")
+            try await eventually("both have a copy") { caches.allSatisfy { $0.peek(key) == "v" } }
+            let ids = peers.map(\.cluster.me) + [ghost]
+            /// Once more where a peer has another member list since: one that is slow is suspected for a moment.
+            let believe = {
+                for peer in peers where peer.cluster.table.routing.digest != placement.digest {
+                    peer.cluster.directory.follow(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
+                    peer.cluster.table.publish(Routing(placement: placement, me: peer.cluster.me, view: peer.cluster.table.routing.view))
+                }
+            }
+            believe()
+            try await body(caches, key, believe)
+        }
+    }
+
+    /// The owner may be dead, and its successor not known yet: nothing is missed meanwhile. Later it is more likely that it lives.
+    @Test func copiesAnswerForALostOwnerForAWhile() async throws {
+        try await withGhost { caches, key, believe in
+            for cache in caches { try await cache.expect(key, "v") }
+            // Neither its own copy nor the other one's.
+            for cache in caches {
+                try await eventually("copies do not answer any more") {
+                    believe()
+                    return try await cache.get(key) == nil
+                }
+            }
+            #expect(caches.allSatisfy { $0.peek(key) == "v" })
+        }
+    }
+
+    @Test func thenTheValueIsLoaded() async throws {
+        try await withGhost(loader: { _ in "loaded" }) { caches, key, believe in
+            try await eventually("it is loaded") {
+                believe()
+                return try await caches[0].get(key) == "loaded"
+            }
+        }
+    }
+
+    @Test func theDirectoryKnowsSinceWhenAPeerIsLost() {
+        let directory = ConnectionDirectory()
+        #expect(directory.lostSince(ghost) == nil, "it is no member")
+        for now: Int64 in [5, 9] {
+            directory.follow([ghost], nowNanoseconds: now)
+            #expect(directory.lostSince(ghost) == 5)
+        }
+        directory.follow([], nowNanoseconds: 10)
+        #expect(directory.lostSince(ghost) == nil)
+    }
+}

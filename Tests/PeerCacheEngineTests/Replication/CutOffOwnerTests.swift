@@ -1,0 +1,154 @@
+import PeerCacheCore
+import PeerCacheStore
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// An owner that has just been cut off still holds its lease, and acknowledges writes that no replica receives.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct CutOffOwnerTests {
+    private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
+        peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+    }
+
+    /// The majority confirms a crash long before the owner's lease for reads has ended.
+    @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
+        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
+            let keys = (0..<1_000).filter { routing.isOwned(rows.core.hash($0.keyBytes)) }, key = keys[0]
+            lone.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            try await eventually("the successor has acknowledged a write", seconds: 90) {
+                (try? await Self.rows(others[0]).set(key, "successor")) != nil
+            }
+
+            let otherKey = rows.core.key(keys[1].keyBytes)
+            let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 1_000_000_000)
+            #expect(await OwnerLocks(cache: rows.core).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
+            async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
+            async let update = expectError(.peerUnreachable) { try await rows.update(key) { $0 = "former owner" } }
+            _ = try await (write, update)
+
+            try await cluster.heal()
+            for peer in cluster.peers { try await Self.rows(peer).expect(key, "successor") }
+        }
+    }
+
+    @Test(arguments: [0, 1]) func lockedWriteKeepsItsLockWhileARenewalIsLate(caller: Int) async throws {
+        try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
+            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).core, routing = owner.cluster.table.routing
+            let number = try #require((0..<1_000).first { routing.isOwned(cache.hash($0.keyBytes)) })
+            try await Self.rows(owner).set(number, "old")
+            let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
+            let locked = try #require(
+                await LockedKeys.retrying {
+                    try await LockedKeys([cache.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)
+                })
+            for peer in cluster.peers[2...] { try await cluster.pause(peer) }
+            try await eventually("the renewal is late") { !owner.engine.replicator.lease.allowsWrites }
+            let generation = owner.engine.replicator.lease.generation
+            async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
+            try await ClusterClock.sleep(for: .milliseconds(100))
+            #expect(Self.rows(owner).core.guardStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
+            try await withThrowingTaskGroup { group in
+                for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }
+                try await group.waitForAll()
+            }
+            // On a busy machine the whole lease may lapse, which ends the wait.
+            #expect(try await isWritten || owner.engine.replicator.lease.generation != generation)
+        }
+    }
+
+    @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
+        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(lone), routing = lone.cluster.table.routing
+            let keys = Array((0...).lazy.filter { routing.isOwned(rows.core.hash($0.keyBytes)) }.prefix(3))
+            for key in keys { try await rows.set(key, "old") }
+            try await eventually("the replicas have the values") { lone.snapshot().journalEntries == 0 }
+
+            lone.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            try await eventually("the connections are closed") {
+                others.allSatisfy { lone.cluster.directory.connection(to: $0.cluster.me) == nil }
+            }
+            async let removal: Void = rows.invalidate(keys[0])
+            async let write: Void? = try? rows.set(keys[1], "new")
+            async let batch: Void? = try? rows.setMany([keys[2]: "new"])
+            // On a busy machine the lease may end before a write, which then throws and promises nothing.
+            let acknowledged = await zip(keys, [removal, write, batch]).filter { $1 != nil }.map(\.0)
+
+            try await eventually("the majority has taken over", seconds: 90) {
+                others.allSatisfy { $0.membersPresent.ids.count == 2 && $0.readiness.isReady }
+            }
+            #expect(try await Self.rows(others[0]).get(keys[0]) == "old")
+            try await cluster.heal()
+            try await eventually("the older values are gone") {
+                try await !Self.rows(others[0]).getMany(acknowledged).values.contains("old")
+            }
+        }
+    }
+
+    /// The replica that confirms the write is in the same minority, so the majority takes over from the third copy.
+    @Test func olderValuesAreRemovedIfOnlyAReplicaInTheMinorityConfirmed() async throws {
+        @Sendable func caches(_ peer: CachePeer) -> [Cache<Int, String>] {
+            [1, 2].map {
+                peer.cache("acked\($0)", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: $0, nearFor: .zero))
+            }
+        }
+        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = caches($0) }) { cluster in
+            let minority = cluster.peers[...1], majority = cluster.peers[2...], owner = cluster.peers[0]
+            let keys = try caches(owner).map { cache in
+                try #require(
+                    (0..<10_000).first {
+                        owner.cluster.table.routing.holders(cache.core.hash($0.keyBytes), copies: 2) == minority.map(\.cluster.me)
+                    })
+            }
+            for (cache, key) in zip(caches(owner), keys) {
+                try await cache.set(key, "old")
+                try await eventually("the majority has a copy") {
+                    majority.contains { caches($0).contains { $0.name == cache.name && $0.core.held($0.core.key(key.keyBytes)) != nil } }
+                }
+            }
+
+            for peer in minority { peer.cutOff(from: majority.compactMap(\.address)) }
+            for peer in majority { peer.cutOff(from: minority.compactMap(\.address)) }
+            try await eventually("the connections are closed") {
+                majority.allSatisfy { owner.cluster.directory.connection(to: $0.cluster.me) == nil }
+            }
+            // On a busy machine the lease may end before a write, which then throws and promises nothing.
+            var acknowledged: [Int] = []
+            for (index, cache) in caches(owner).enumerated() where (try? await cache.set(keys[index], "new")) != nil {
+                acknowledged.append(index)
+            }
+
+            try await eventually("the majority has taken over", seconds: 90) {
+                majority.allSatisfy { $0.membersPresent.ids.count == 3 && $0.readiness.isReady }
+            }
+            try await cluster.heal()
+            for index in acknowledged {
+                try await eventually("the older value is gone") { try await caches(cluster.peers[2])[index].get(keys[index]) != "old" }
+            }
+        }
+    }
+
+    /// The owner could be in the same minority, and would then confirm the replay although the majority never sees the write.
+    @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
+        try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
+            let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
+            let core = caller.engine, cache = Self.rows(caller).core
+            let number = try #require((0..<1_000).first { core.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
+            caller.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [caller.address].compactMap(\.self)) }
+            try await eventually("the caller's lease has lapsed") { !core.replicator.lease.isHeld }
+
+            core.pendingRemovals.remember(.older(HeldKey(cache.key(number.keyBytes), of: cache), than: core.cluster.mint(above: .zero)))
+            #expect(await !core.pendingRemovals.drain(within: .seconds(1)))
+            try await cluster.heal()
+            try await eventually("the replay is confirmed") { core.pendingRemovals.isIdle }
+        }
+    }
+}

@@ -1,0 +1,244 @@
+import PeerCacheCore
+import PeerCacheStore
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// A join loses no session, increment or invalidation, even if values expire, an owner stalls or discovery is late.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct JoinFaultTests {
+    private static let sessionKeys = Array(0..<200)
+
+    private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
+        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        return peer.cache("sessions", key: Int.self, value: Int.self, options: options)
+    }
+
+    private static func expiring(_ peer: CachePeer) -> Cache<Int, Int> {
+        peer.cache("expiring", key: Int.self, value: Int.self, options: .init(ttl: .seconds(60), copies: 3, nearFor: .zero))
+    }
+
+    private static func entries(_ keys: some Sequence<Int>, _ value: Int) -> [Int: Int] {
+        Dictionary(uniqueKeysWithValues: keys.map { ($0, value) })
+    }
+
+    private static func increment(_ key: Int, at peer: CachePeer) async throws -> Int {
+        try await sessions(peer).update(key) { count in
+            let next = (count ?? 0) + 1
+            count = next
+            return next
+        }
+    }
+
+    // MARK: Expiry in another cache
+
+    /// Returns keys of the expiring cache that share a bucket, and therefore an eviction watermark, with a session.
+    private func collidingKeys(at peer: CachePeer) -> [Int] {
+        let sessions = Self.sessions(peer).core, expiring = Self.expiring(peer).core
+        let buckets = Set(Self.sessionKeys.map { BucketIndex(hash: sessions.hash($0.keyBytes)) })
+        return Array((0...).lazy.filter { buckets.contains(BucketIndex(hash: expiring.hash($0.keyBytes))) }.prefix(100))
+    }
+
+    private func writeAndExpire(_ keys: [Int], in cluster: TestCluster) async throws {
+        try await Self.expiring(cluster.peers[0]).setMany(Self.entries(keys, 0))
+        try await eventually("the values have expired") {
+            // A replica that receives its copy late starts the time to live again, so one step may not be enough.
+            cluster.clock.advance(by: .seconds(61))
+            try await ClusterClock.sleep(for: .milliseconds(100))
+            return cluster.peers.allSatisfy { $0.snapshot().caches["expiring"]?.entries == 0 }
+        }
+    }
+
+    private func expectAllSessions(in cluster: TestCluster) async throws {
+        for peer in cluster.peers {
+            #expect(try await Self.sessions(peer).getMany(Self.sessionKeys).count == Self.sessionKeys.count)
+        }
+        try await eventually("every session has three copies") {
+            cluster.peers.reduce(0) { $0 + ($1.snapshot().caches["sessions"]?.entries ?? 0) } == 3 * Self.sessionKeys.count
+        }
+    }
+
+    @Test func replacingPeersAfterExpiryInAnotherCacheLosesNoSession() async throws {
+        @Sendable func register(_ peer: CachePeer) {
+            _ = (Self.sessions(peer), Self.expiring(peer))
+            // Strict caches are transferred separately, but share the watermarks.
+            _ = peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
+        }
+        try await withTestCluster(3, configure: { ($0.minimumPeers, $0.failureDetection) = (1, .standard) }, prepare: register) { cluster in
+            let first = cluster.peers[0], keys = collidingKeys(at: first)
+            try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
+            try await writeAndExpire(keys, in: cluster)
+            let bucket = BucketIndex(hash: Self.expiring(first).core.hash(keys[0].keyBytes))
+            try #require(first.engine.store.floor(of: bucket) > .zero, "the expiry has raised the watermark")
+
+            try await cluster.join()
+            try await expectAllSessions(in: cluster)
+            try await cluster.stop(first)
+            try await expectAllSessions(in: cluster)
+            try await cluster.join()
+            try await expectAllSessions(in: cluster)
+        }
+    }
+
+    @Test func expiryInAnotherCacheDuringTransferLosesNoSession() async throws {
+        try await withTestCluster(2) {
+            ($0.transferRate, $0.failureDetection) = (.bytes(65_536), .standard)
+        } prepare: {
+            _ = (Self.sessions($0), Self.expiring($0), $0.cache("ballast", key: Int.self, value: [UInt8].self, options: .init(copies: 3)))
+        } _: { cluster in
+            let first = cluster.peers[0], keys = collidingKeys(at: first)
+            try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
+            // These values make the transfer last for several seconds.
+            let ballast = first.cache("ballast", key: Int.self, value: [UInt8].self, options: .init(copies: 3))
+            for key in 0..<256 { try await ballast.set(key, Array(repeating: 0, count: 1_024)) }
+
+            async let joined = cluster.join()
+            try await eventually("the new peer is a member") { cluster.peers.allSatisfy { $0.snapshot().memberCount == 3 } }
+            repeat {
+                try await writeAndExpire(keys, in: cluster)
+            } while !cluster.peers[2].readiness.isReady
+            _ = try await joined
+            try await expectAllSessions(in: cluster)
+        }
+    }
+
+    // MARK: A stalled owner
+
+    /// Increments the counters concurrently, and returns each outcome.
+    private static func increment(_ keys: [Int], at peer: CachePeer) async -> [(key: Int, result: Result<Int, any Error>)] {
+        await withTaskGroup(of: (key: Int, result: Result<Int, any Error>).self) { group in
+            for key in keys {
+                group.addTask {
+                    do { return (key, .success(try await increment(key, at: peer))) } catch { return (key, .failure(error)) }
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+
+    @Test func joinWhileOwnerIsStalledLosesNoIncrement() async throws {
+        try await withTestCluster(3) {
+            ($0.requestTimeout, $0.failureDetection) = (.seconds(1), .standard)
+        } prepare: {
+            _ = Self.sessions($0)
+        } _: { cluster in
+            let (owner, other) = (cluster.peers[0], cluster.peers[1]), cache = Self.sessions(owner).core,
+                routing = owner.cluster.table.routing
+            let candidates = Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(100))
+            try await Self.sessions(other).setMany(Self.entries(candidates, 0))
+            try await cluster.pause(owner)
+            async let joined = cluster.join()
+            try await eventually("the new peer is a member") {
+                cluster.peers.count == 4 && other.membersPresent.ids.contains(cluster.peers[3].id)
+            }
+            let newcomer = cluster.peers[3]
+            func movedKeys() -> [Int] {
+                candidates.filter { other.cluster.table.routing.owner(cache.hash($0.keyBytes)) == newcomer.cluster.me }
+            }
+            try await eventually("the new peer owns some of the counters") { !movedKeys().isEmpty }
+            let keys = movedKeys()
+
+            // Both peers consider themselves the owner now. Only the stalled peer's event loop is paused, so its calls still run.
+            var outcomes = await Self.increment(keys, at: other)
+            async let stale = Self.increment(keys, at: owner)
+            try await ClusterClock.sleep(for: .milliseconds(100))
+            try await cluster.resume(owner)
+            outcomes += await stale
+            _ = try await joined
+
+            for key in keys {
+                var results: [Int] = [], indeterminate = 0
+                for outcome in outcomes where outcome.key == key {
+                    do { results.append(try outcome.result.get()) } catch let error as PeerCacheError {
+                        #expect([.peerUnreachable, .indeterminate].contains(error.code))
+                        if error.code == .indeterminate { indeterminate += 1 }
+                    }
+                }
+                let count = try await Self.increment(key, at: other)
+                results.append(count)
+                #expect(Set(results).count == results.count, "counter \(key) returned \(results)")
+                #expect((results.count...results.count + indeterminate).contains(count), "counter \(key) returned \(results)")
+            }
+        }
+    }
+
+    // MARK: Late discovery
+
+    /// Fails, or finds no peer, until the test provides the addresses.
+    private final class LateDiscovery: PeerDiscovery {
+        struct Unavailable: Error {}
+
+        let addresses = Lock<[String]?>(nil)
+        private let fails: Bool
+
+        init(fails: Bool) { self.fails = fails }
+
+        func peers() async throws -> [String] {
+            if let known = addresses.withLock(\.self) { return known }
+            if fails { throw Unavailable() }
+            return []
+        }
+    }
+
+    /// Runs `body` with a new peer that has not found the cluster. `body` calls its second argument to let the peer join.
+    private func withStartingPeer(
+        joining cluster: [CachePeer], discoveryFails: Bool, prepare: (CachePeer) -> Void,
+        _ body: (CachePeer, () async throws -> Void) async throws -> Void
+    ) async throws {
+        let discovery = LateDiscovery(fails: discoveryFails)
+        let peer = try CachePeer(configuration: testConfiguration { ($0.discovery, $0.requestTimeout) = (.custom(discovery), .seconds(1)) })
+        prepare(peer)
+        try await gracefully(peer) {
+            try await eventually("the new peer has started") { discoveryFails ? peer.address != nil : peer.readiness.isReady }
+            try await body(peer) {
+                discovery.addresses.withLock { $0 = cluster.compactMap(\.address) }
+                try await eventually("all peers agree and are ready", seconds: 60) {
+                    (cluster + [peer]).allSatisfy { $0.snapshot().memberCount == cluster.count + 1 && $0.readiness.isReady }
+                }
+            }
+        }
+    }
+
+    @Test func searchingPeerRejectsUpdatesAndLogouts() async throws {
+        try await withCluster(of: 1) { peers in
+            try await Self.sessions(peers[0]).setMany([1: 5, 2: 5])
+            try await withStartingPeer(joining: peers, discoveryFails: true, prepare: { _ = Self.sessions($0) }) { starting, join in
+                let sessions = Self.sessions(starting)
+                async let read = expectError(.peerUnreachable) { _ = try await sessions.get(1) }
+                async let update = expectError(.peerUnreachable) { _ = try await Self.increment(1, at: starting) }
+                async let logout = expectError(.peerUnreachable) { try await sessions.remove(2) }
+                _ = try await (read, update, logout)
+
+                try await join()
+                #expect(try await sessions.getMany([1, 2]) == [1: 5, 2: 5], "the rejected calls had no effect")
+            }
+        }
+    }
+
+    @Test(arguments: [true, false]) func invalidationsOfStartingPeerReachCluster(discoveryFails: Bool) async throws {
+        func rows(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
+        }
+        try await withCluster(of: 2) { peers in
+            let established = peers.map(rows)[0], byKey = Array(0..<30), byTag = Array(30..<60), untouched = Array(60..<90)
+            for key in byKey + untouched { try await established.set(key, "old") }
+            for key in byTag { try await established.set(key, "old", tags: ["changed"]) }
+            try await withStartingPeer(joining: peers, discoveryFails: discoveryFails, prepare: { _ = rows($0) }) { starting, join in
+                await rows(starting).invalidate(byKey[0])
+                await rows(starting).invalidate(Array(byKey.dropFirst()))
+                await rows(starting).invalidate(tagged: "changed")
+
+                try await join()
+                for cache in [established, rows(starting)] {
+                    try await eventually("the keys are invalidated") { try await Set(cache.getMany(byKey).values) == ["new"] }
+                    try await eventually("the tag is invalidated") { try await Set(cache.getMany(byTag).values) == ["new"] }
+                    #expect(try await Set(cache.getMany(untouched).values) == ["old"])
+                }
+            }
+        }
+    }
+}

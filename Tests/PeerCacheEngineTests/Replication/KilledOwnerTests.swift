@@ -1,0 +1,60 @@
+import PeerCache
+import PeerCacheTesting
+import Synchronization
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Peers that are killed while others write.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct KilledOwnerTests {
+    private final class Outcome: Sendable {
+        private let state = Mutex((writes: 0, errors: [String](), isOver: false))
+
+        var isOver: Bool { state.withLock { $0.isOver } }
+        var writes: Int { state.withLock { $0.writes } }
+        var errors: [String] { state.withLock { $0.errors } }
+
+        func end() { state.withLock { $0.isOver = true } }
+
+        /// - Parameter isRepeatable: if not, nobody can say whether a write that was under way was carried out.
+        func note(isRepeatable: Bool = true, _ write: () async throws -> Void) async {
+            var text: String?
+            do { try await write() } catch let error as PeerCacheError where !isRepeatable && error.code == .indeterminate {} catch {
+                text = "\(error)"
+            }
+            state.withLock { state in
+                state.writes += 1
+                if let text { state.errors.append(text) }
+            }
+        }
+    }
+
+    @Test func writesWaitForTheSuccessor() async throws {
+        try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(20) }) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }, outcome = Outcome()
+            try await cluster.settle()
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for writer in 0..<8 {
+                    group.addTask {
+                        let cache = caches[writer % 2]
+                        var key = writer
+                        while !outcome.isOver {
+                            key = (key &* 1_103_515_245 &+ 12_345) & 0xFFFF
+                            await outcome.note { try await cache.set(key, writer) }
+                            await outcome.note(isRepeatable: false) { try await cache.update(key) { $0 = ($0 ?? 0) + 1 } }
+                            await outcome.note(isRepeatable: false) { _ = try await cache.touch(key) }
+                            await outcome.note { try await cache.remove(key) }
+                        }
+                    }
+                }
+                try await eventually("all write") { outcome.writes > 1_000 }
+                try await cluster.kill(cluster.peers[2])
+                let before = outcome.writes
+                try await eventually("they go on") { outcome.writes > before + 1_000 }
+                outcome.end()
+                try await group.waitForAll()
+            }
+            #expect(outcome.errors.isEmpty, "\(outcome.errors.count) of \(outcome.writes) writes failed: \(outcome.errors.prefix(3))")
+        }
+    }
+}

@@ -1,0 +1,29 @@
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+@Suite(.parallel) struct PlacementUpdaterTests {
+    /// Views come from two threads: the start and the stream of changes.
+    @Test func anOlderViewNeverFollowsANewerOne() throws {
+        let peer = try CachePeer(configuration: testConfiguration()), updater = peer.engine.updater
+        let me = MemberRecord(id: peer.cluster.me, address: PeerAddress(host: "127.0.0.1", port: 1))
+        var machine = try GossipMachine(GossipConfiguration(), me: me, seed: 1)
+        var effects: [GossipMachine.Effect] = []
+        let older = machine.snapshot()
+        let other = MemberRecord(id: PeerID(high: 7, low: 7), address: PeerAddress(host: "127.0.0.1", port: 2))
+        let now = Instant(nanoseconds: 0, hlc: peer.cluster.clock.reading())
+        machine.handle(.connection(GossipMachine.inbound(1), .established(other)), now: now, into: &effects)
+        let newer = machine.snapshot()
+        #expect(older.version < newer.version && newer.placed.count == 2)
+        #expect(updater.update(view: newer))
+        for view in [older, newer] { #expect(!updater.update(view: view)) }
+        #expect(peer.cluster.table.routing.view?.version == newer.version)
+        #expect(peer.cluster.table.routing.digest == newer.digest)
+    }
+}

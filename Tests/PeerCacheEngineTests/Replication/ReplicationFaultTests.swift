@@ -1,0 +1,336 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import PeerCacheStore
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Acknowledged writes survive joins, pauses, partitions and crashes.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct ReplicationFaultTests {
+    /// A cache with the options of a session store. The values are counters.
+    private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
+        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
+        return peer.cache("sessions", key: Int.self, value: Int.self, options: options)
+    }
+
+    private static func rows(_ peer: CachePeer) -> Cache<Int, String> { peer.cache("rows", key: Int.self, value: String.self) }
+
+    private func keys(_ count: Int, ownedBy peer: CachePeer) -> [Int] {
+        let cache = Self.sessions(peer).core, routing = peer.cluster.table.routing
+        return Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(count))
+    }
+
+    private func set(_ keys: some Sequence<Int>, to value: Int, at peer: CachePeer) async throws {
+        try await Self.sessions(peer).setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, value) }))
+    }
+
+    private func values(_ keys: some Sequence<Int>, at peer: CachePeer) async throws -> Set<Int?> {
+        let found = try await Self.sessions(peer).getMany(Array(keys))
+        return Set(keys.map { found[$0] })
+    }
+
+    @discardableResult
+    private func increment(_ key: Int, at peer: CachePeer) async throws -> Int? {
+        try await Self.sessions(peer).update(key) { count in
+            count = (count ?? 0) + 1
+            return count
+        }
+    }
+
+    /// Raises the eviction watermarks, as the expiry of another cache's values does.
+    private func raiseWatermarks(at peer: CachePeer) {
+        let stamp = peer.cluster.mint(above: .zero)
+        for slot in Slot.all {
+            for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseFloor(of: bucket, to: stamp) { _ in .zero } }
+        }
+    }
+
+    private func start(_ configuration: CachePeerConfiguration, _ body: (CachePeer) async throws -> Void) async throws {
+        let peer = try CachePeer(configuration: configuration)
+        _ = (Self.sessions(peer), Self.rows(peer))
+        try await gracefully(peer) { try await body(peer) }
+    }
+
+    private func waitUntilSettled(_ peers: [CachePeer]) async throws {
+        try await eventually("all peers agree and are ready", seconds: 60) {
+            peers.allSatisfy { $0.membersPresent.ids.count == peers.count && $0.readiness.isReady && $0.snapshot().slotsOwed == 0 }
+        }
+    }
+
+    @Test func watermarksOfOtherCachesRejectNoSessionsDuringJoin() async throws {
+        try await withCluster(of: 1) { peers in
+            _ = Self.rows(peers[0])
+            try await set(0..<1_000, to: 1, at: peers[0])
+            raiseWatermarks(at: peers[0])
+            let slow = testConfiguration(seeds: [try #require(peers[0].address)]) { $0.transferRate = .bytes(1 << 20) }
+            try await start(slow) { newcomer in
+                try await eventually("it has joined") { newcomer.snapshot().memberCount == 2 }
+                raiseWatermarks(at: newcomer)
+                try await waitUntilSettled(peers + [newcomer])
+                #expect(try await values(0..<1_000, at: newcomer) == [1])
+                #expect(newcomer.snapshot().caches["sessions"]?.entries == 1_000)
+            }
+        }
+    }
+
+    @Test func pausedOwnerCannotUndoWritesOfItsSuccessor() async throws {
+        try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
+            let (owner, other) = (cluster.peers[0], cluster.peers[1]), keys = keys(10, ownedBy: owner)
+            let (counters, loggedOut) = (keys.prefix(5), keys.suffix(5))
+            try await set(keys, to: 5, at: other)
+            try await cluster.pause(owner)
+            try await cluster.settle()
+            try await eventually("it is declared dead", seconds: 60) { !other.membersPresent.ids.contains(owner.id) }
+            try await cluster.settle()
+            for key in counters { try await increment(key, at: other) }
+            for key in loggedOut { try await Self.sessions(other).remove(key) }
+
+            // Only the event loop is paused, so these calls run against the stale copy.
+            async let update = expectError(.peerUnreachable) { try await increment(keys[0], at: owner) }
+            async let touch = expectError(.peerUnreachable) { _ = try await Self.sessions(owner).touch(keys[9], ttl: .seconds(60)) }
+            _ = try await (update, touch)
+
+            try await cluster.resume(owner)
+            for peer in cluster.peers {
+                #expect(try await values(counters, at: peer) == [6])
+                #expect(try await values(loggedOut, at: peer) == [nil])
+            }
+        }
+    }
+
+    @Test func newOwnerServesNothingWhilePreviousOwnerIsUnresponsive() async throws {
+        try await runAlone(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
+            let cache = Self.sessions(peer)
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .claim ? nil : .ok }) { _, _ in
+                try await eventually("both are placed") { peer.cluster.table.routing.placement.members.count == 2 }
+                // The other member may have owned any slot while this peer was declared dead.
+                peer.engine.updater.returned()
+                let key = keys(1, ownedBy: peer)[0]
+                async let read = expectError(.peerUnreachable) { _ = try await cache.get(key) }
+                async let write = expectError(.peerUnreachable) { try await cache.set(key, 1) }
+                try await expectError(.peerUnreachable) { try await increment(key, at: peer) }
+                _ = try await (read, write)
+                #expect(cache.core.held(cache.core.key(key.keyBytes)) == nil)
+            }
+        }
+    }
+
+    @Test func clusterKeepsItsValuesWhenPeerThatStartedAloneJoins() async throws {
+        final class Addresses: PeerDiscovery {
+            let known = Lock<[String]>([])
+            func peers() async throws -> [String] { known.withLock(\.self) }
+        }
+        try await withCluster(of: 2) { peers in
+            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
+            try await set(0..<40, to: 5, at: peers[0])
+            let addresses = Addresses()
+            try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
+                try await waitUntilSettled([newcomer])
+                for key in 0..<20 { #expect(try await increment(key, at: newcomer) == 1) }
+                for key in 20..<40 { try await Self.sessions(newcomer).remove(key) }
+                try await set(40..<60, to: 7, at: newcomer)
+
+                addresses.known.withLock { $0 = peers.compactMap(\.address) }
+                try await waitUntilSettled(peers + [newcomer])
+                #expect(try await values(0..<20, at: peers[0]) == [5], "an update from a false miss loses")
+                #expect(try await values(20..<40, at: peers[0]) == [nil], "removals carry over")
+                #expect(try await values(40..<60, at: peers[0]) == [7], "new keys carry over")
+            }
+        }
+    }
+
+    @Test func newcomersThatFindEachOtherKeepSearching() async throws {
+        final class SlowDiscovery: PeerDiscovery {
+            let answer = Lock<[String]?>(nil)
+            func peers() async throws -> [String] {
+                while answer.withLock({ $0 == nil }) { try await ClusterClock.sleep(for: .milliseconds(10)) }
+                return answer.withLock { $0 ?? [] }
+            }
+        }
+        let discovery = SlowDiscovery(), started = ClusterClock.monotonicNanoseconds
+        try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { first in
+            let seeds = [first.address].compactMap(\.self)
+            try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
+                try await eventually("the second peer serves") { second.cluster.life.speaksAsOwner }
+                try await eventually("both are placed") { first.cluster.table.routing.placement.members.count == 2 }
+                try await ClusterClock.sleep(for: .milliseconds(200))
+                // On a busy machine the search may have reached its time limit.
+                #expect(
+                    !first.cluster.life.speaksAsOwner
+                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchMax)
+                discovery.answer.withLock { $0 = seeds }
+                try await eventually("the first peer serves") { first.cluster.life.speaksAsOwner }
+            }
+        }
+    }
+
+    /// Such an invalidation stores no tombstone.
+    @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
+        final class Addresses: PeerDiscovery {
+            let known = Lock<[String]>([])
+            func peers() async throws -> [String] { known.withLock(\.self) }
+        }
+        func versioned(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
+        }
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map(versioned), addresses = Addresses()
+            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
+            for key in 0..<80 { try await caches[0].set(key, "old") }
+            try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
+                try await waitUntilSettled([newcomer])
+                for key in 0..<40 { await versioned(newcomer).invalidate(key) }
+                try await eventually("the invalidations are confirmed") { newcomer.engine.pendingRemovals.isIdle }
+
+                addresses.known.withLock { $0 = peers.compactMap(\.address) }
+                try await waitUntilSettled(peers + [newcomer])
+                try await eventually("the invalidated values are gone") { try await caches[0].getMany(Array(0..<40)).isEmpty }
+                // A key that shares its watermark with an invalidated one goes too.
+                #expect(try await caches[0].getMany(Array(40..<80)).count > 35)
+            }
+        }
+    }
+
+    @Test func partitionedPeerIsNotAuthoritative() async throws {
+        let version = Lock(1)
+        @Sendable func loading(_ peer: CachePeer) -> Cache<Int, Int> {
+            peer.cache("loading", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) { _ in version.withLock(\.self) }
+        }
+        try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = (Self.sessions($0), loading($0)) })
+        {
+            cluster in
+            let lone = cluster.peers[0], others = Array(cluster.peers[1...]), key = keys(1, ownedBy: lone)[0]
+            try await set([key], to: 5, at: others[0])
+            try await loading(others[0]).expect(0, 1)
+            lone.cutOff(from: others.compactMap(\.address))
+            for peer in others { peer.cutOff(from: [lone.address].compactMap(\.self)) }
+            try await eventually("each side has declared the other dead", seconds: 90) { lone.membersPresent.ids.count == 1 }
+            try await waitUntilSettled(others)
+            #expect(try await increment(key, at: others[0]) == 6)
+
+            version.withLock { $0 = 2 }
+            async let read = expectError(.peerUnreachable) { _ = try await Self.sessions(lone).get(key) }
+            async let update = expectError(.peerUnreachable) { try await increment(key, at: lone) }
+            try await loading(lone).expect(0, 2)
+            await loading(lone).invalidate(0)
+            _ = try await (read, update)
+            #expect(!lone.readiness.isReady)
+
+            try await cluster.heal()
+            #expect(try await values([key], at: lone) == [6])
+            try await eventually("the queued invalidation has arrived") { try await loading(others[0]).get(0) == 2 }
+        }
+    }
+
+    @Test func writeThatOnlyThirdHolderHasSurvivesCrashOfOwner() async throws {
+        try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
+            let peers = cluster.peers, keys = keys(20, ownedBy: peers[0])
+            try await set(keys, to: 1, at: peers[1])
+            // The next write reaches the last replica, and the owner crashes before it reaches the successor.
+            for key in keys {
+                let third = peers[0].cluster.table.routing.holders(Self.sessions(peers[0]).core.hash(key.keyBytes), copies: 3)[2]
+                let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).core, hashed = cache.key(key.keyBytes)
+                try await eventually("the replica has the first write") { cache.held(hashed) != nil }
+                var newer = try #require(cache.held(hashed))
+                (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].cluster.mint(above: newer.stamp))
+                #expect(cache.takeIn(newer, as: hashed))
+            }
+            try await cluster.kill(peers[0])
+            #expect(try await values(keys, at: peers[1]) == [2])
+        }
+    }
+
+    @Test func gracefulStopHandsOffSessionsThatReplicasHaveEvicted() async throws {
+        try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
+            let peers = cluster.peers, keys = keys(50, ownedBy: peers[0])
+            try await set(keys, to: 1, at: peers[0])
+            for cache in peers[1...].map({ Self.sessions($0).core }) {
+                for key in keys.map({ cache.key($0.keyBytes) }) {
+                    try await eventually("the replica is evicted") {
+                        key.withView { cache.store.drop(cache.id(key.hash), $0.bytes.bytes) }
+                    }
+                }
+            }
+            try await cluster.stop(peers[0])
+            #expect(try await values(keys, at: peers[1]) == [1])
+        }
+    }
+
+    @Test func largeReadThatWaitsThroughAHandoffIsNotAMiss() async throws {
+        func large(_ peer: CachePeer) -> Cache<Int, String> {
+            peer.cache("large", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero, throwsIfUnreachable: true))
+        }
+        try await runAlone(testConfiguration()) { owner in
+            let keys = 0..<24, value = String(repeating: "v", count: WireLimits.chunkBytes + 1)
+            let seeds = [owner.address].compactMap(\.self)
+            for key in keys { try await large(owner).set(key, value) }
+            let configuration = testConfiguration {
+                ($0.discovery, $0.identity.weight, $0.requestTimeout) = (.peers(seeds), 0, .seconds(60))
+            }
+            try await start(configuration) { caller in
+                try await waitUntilSettled([owner, caller])
+                try await eventually("one connection is left") { owner.cluster.directory.connectionCount(to: caller.cluster.me) == 1 }
+                let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), room = 1 << 30
+                await withCheckedContinuation { taken in connection.whenRoom(for: room, answering: .max, isKept: false) { taken.resume() } }
+                try await withThrowingTaskGroup(of: String?.self) { group in
+                    for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
+                    try await eventually("the reads wait at the owner") { owner.snapshot().caches["large"]?.served ?? 0 >= keys.count }
+                    let joiner = try CachePeer(configuration: testConfiguration { $0.discovery = .peers(seeds) })
+                    _ = large(joiner)
+                    try await gracefully(joiner) {
+                        try await eventually("the owner has released keys") {
+                            keys.contains { large(owner).core.held(large(owner).core.key($0.keyBytes)) == nil }
+                        }
+                        connection.giveBack(room: room)
+                        var hits = 0
+                        for try await found in group where found == value { hits += 1 }
+                        #expect(hits == keys.count)
+                    }
+                }
+            }
+        }
+    }
+
+    @Test func leaseIsRenewedWhileTheRequestTableIsFull() async throws {
+        try await runAlone(testConfiguration { $0.limits.requestsPerPeerMax = 16 }) { peer in
+            try await ScriptedPeer.join(peer, weight: 1) { other, _ in
+                try await eventually("a renewal arrives") { other.renewalCount > 0 }
+                let connection = try #require(peer.cluster.directory.connection(to: other.id)), isFull = Lock(false)
+                try await eventually("the table is full") {
+                    for _ in 0..<16 {
+                        connection.call(nowNanoseconds: .max / 2, deadlineNanoseconds: .max) { answer in
+                            if case .failure(.overloaded) = answer { isFull.withLock { $0 = true } }
+                        } _: { id, frames in
+                            var request = WireRequest(kind: .status, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                            request.id = id
+                            frames.append(request)
+                        }
+                    }
+                    return isFull.withLock { $0 }
+                }
+                let renewals = other.renewalCount
+                try await eventually("more renewals arrive") { other.renewalCount > renewals + 2 }
+            }
+        }
+    }
+
+    @Test func formerOwnerDoesNotReportMiss() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
+            try await waitUntilSettled(peers)
+            let ownersRouting = peers[0].cluster.table.routing, other = caches[1].core
+            let key = try #require((0..<100).first { ownersRouting.isOwned(other.hash($0.keyBytes)) })
+            try await caches[0].set(key, "v")
+            if case .absent = await other.joinLoad(other.key(key.keyBytes), offers: false) { Issue.record("The key was reported missing.") }
+            let answer: KeyOwner.Answer<Found> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
+            if case .absent = answer { Issue.record("An outdated routing table was trusted.") }
+        }
+    }
+}

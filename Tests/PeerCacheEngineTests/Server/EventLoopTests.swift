@@ -1,0 +1,117 @@
+import Foundation
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheQuorum
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// The machines of the replicator take long in a large cluster; an event loop that waited for them would answer no pings meanwhile.
+@Suite(.realTime) struct EventLoopTests {
+    @Test(arguments: [RequestKind.claim, .seal, .compare, .read])
+    func noConnectionWaitsForTheMachines(because kind: RequestKind) async throws {
+        try await withCluster(of: 1) { peers in
+            let peer = peers[0]
+            try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in
+                let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
+                    send(kind, peer, over: connection) { _ in }
+                    send(.readClock, peer, over: connection) { if case .success = $0 { done() } }
+                }
+                #expect(hasGoneOn, "\(kind)")
+            }
+        }
+    }
+
+    /// Event loops take in writes, and send their copies.
+    @Test func nobodyWaitsForTheMachinesToNoteAMissedCopy() async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
+            Thread.detachNewThread {
+                peer.engine.replicator.missed(0, by: PeerID(high: 1, low: 1))
+                done()
+            }
+        }
+        #expect(hasGoneOn)
+    }
+
+    @Test func takeoverReportsAndReadinessDoNotWaitForTheVoters() async throws {
+        try await withCluster(of: 1) { peers in
+            let peer = peers[0]
+            try await ScriptedPeer.join(peer, weight: 0) { _, connection in
+                // A placement change does wait for the voters.
+                try await eventually("the peer is placed") { peer.cluster.table.routing.present.count == 1 }
+                let hasGoneOn = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
+                    // If each of these blocked a thread of the cooperative pool, none would be left for the report.
+                    for _ in 0..<200 { send(.seal, peer, over: connection) { _ in } }
+                    send(.claim, peer, over: connection) { answer in
+                        _ = (peer.readiness, peer.snapshot())
+                        if case .success(let response) = answer, response.status == .ok { done() }
+                    }
+                }
+                #expect(hasGoneOn)
+            }
+        }
+    }
+
+    @Test func sealRequestsAreRefusedWhenTheQueueIsFull() async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        let scheme = try #require(QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2))
+        let isRefused = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
+            // The first request may have left the queue to wait for the lock.
+            for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
+                peer.voters.answer(Seal(placement: 0, slots: SlotSet()), scheme, until: .max) { if $0 == nil { done() } }
+            }
+        }
+        #expect(isRefused)
+    }
+
+    /// - Returns: whether `body` got something done while the locks of the machines were held.
+    private func whileTheMachinesAreBusy(
+        _ peer: CachePeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
+    ) async -> Bool {
+        await withCheckedContinuation { continuation in
+            // A thread of its own: tasks wait for the lock too, and may be as many as there are threads for them.
+            Thread.detachNewThread {
+                let done = DispatchSemaphore(value: 0)
+                func run() -> Bool {
+                    body { done.signal() }
+                    return done.wait(timeout: .now() + .seconds(10)) == .success
+                }
+                let isDone = peer.voters.state.withLock { _ in onlyVoters ? run() : peer.engine.replicator.state.withLock { _ in run() } }
+                continuation.resume(returning: isDone)
+            }
+        }
+    }
+
+    private func send(
+        _ kind: RequestKind, _ peer: CachePeer, over connection: PeerConnection,
+        completion: @escaping @Sendable (PeerConnection.Answer) -> Void
+    ) {
+        guard let slot = Slot(index: 0), let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2) else { return }
+        let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])
+        let value =
+            switch kind {
+            case .claim: PageWriter.claim(slots)
+            case .seal: PageWriter.seal(Seal(placement: digest, slots: slots), scheme)
+            case .compare:
+                PageWriter.compare([BucketSummary(index: BucketIndex(hash: 0), floor: .zero, digest: BucketDigest())])
+            default: [UInt8]()
+            }
+        let now = ClusterClock.monotonicNanoseconds
+        connection.call(nowNanoseconds: now, deadlineNanoseconds: now + 30_000_000_000, completion: completion) { id, frames in
+            value.withUnsafeBytes { value in
+                var request = WireRequest(kind: kind, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                request.id = id
+                request.placement = digest
+                request.scheme = scheme.code
+                request.value = value
+                frames.append(request)
+            }
+        }
+    }
+}

@@ -1,0 +1,171 @@
+import Foundation
+import NIOCore
+import PeerCacheTesting
+import Testing
+import WireSamples
+
+@testable import PeerCache
+@testable import PeerCacheMessagePack
+import PeerCacheTestTraits
+
+private struct Everything: Codable, Equatable {
+    enum Colour: String, Codable { case red, blue }
+    enum Shape: Codable, Equatable { case point, circle(radius: Double), line(Int, Int) }
+    struct Part: Codable, Equatable { var name: String, counts: [Int] }
+
+    var text = "ü€😀", empty = "", long = String(repeating: "x", count: 70_000)
+    var flags = [true, false], small: Int8 = -128, large = UInt64.max, least = Int64.min, float = Float(1.5), double = -0.1
+    var none: Int?, some: Int? = 3, nested: [[String?]] = [["a", nil], []]
+    var data = Data([0, 255, 7]), bytes: [UInt8] = [1, 2, 3], url = URL(string: "https://example.org/a?b=c")
+    var date = Date(timeIntervalSinceReferenceDate: 1.25), id = UUID(), price = Decimal(string: "12.34")
+    var byName = ["a": 1, "b": 2], byNumber = [1: "x", -5: "y"], colour = Colour.blue
+    var shapes: [Shape] = [.point, .circle(radius: 2), .line(1, 2)]
+    var parts = (0..<20).map { Part(name: "\($0)", counts: Array(0..<$0)) }
+}
+
+/// Opens several containers at once and writes to them in turns.
+private struct Interleaved: Codable, Equatable {
+    var a = 1, b = 2, list = [3, 4], more = 5
+    enum Keys: String, CodingKey { case inner, list, more, a, b }
+
+    init() {}
+    init(from decoder: any Decoder) throws {
+        let outer = try decoder.container(keyedBy: Keys.self), inner = try outer.nestedContainer(keyedBy: Keys.self, forKey: .inner)
+        (a, b) = (try inner.decode(Int.self, forKey: .a), try inner.decode(Int.self, forKey: .b))
+        more = try outer.decode(Int.self, forKey: .more)
+        var elements = try outer.nestedUnkeyedContainer(forKey: .list)
+        list = []
+        while !elements.isAtEnd { list.append(try elements.decode(Int.self)) }
+    }
+    func encode(to encoder: any Encoder) throws {
+        var outer = encoder.container(keyedBy: Keys.self)
+        var inner = outer.nestedContainer(keyedBy: Keys.self, forKey: .inner), elements = outer.nestedUnkeyedContainer(forKey: .list)
+        try inner.encode(a, forKey: .a)
+        try elements.encode(list[0])
+        try outer.encode(more, forKey: .more)
+        try inner.encode(b, forKey: .b)
+        try elements.encode(list[1])
+    }
+}
+
+private final class Tree: Codable {
+    var child: Tree?
+}
+
+/// Of these, each level is an object and an array.
+private struct Nest: Codable {
+    var inner: [Nest] = []
+
+    init(levels: Int) { for _ in 1..<levels { inner = [self] } }
+}
+
+/// Writes its levels one into another without calling itself.
+private struct Ladder: Encodable {
+    enum Keys: CodingKey { case inner }
+    let levels: Int
+
+    func encode(to encoder: any Encoder) throws {
+        var container = encoder.container(keyedBy: Keys.self)
+        for _ in 1..<levels { container = container.nestedContainer(keyedBy: Keys.self, forKey: .inner) }
+        try container.encode(1, forKey: .inner)
+    }
+}
+
+@Suite(.parallel) struct MessagePackTests {
+    private func roundTrip<Value: Codable & Equatable & Sendable>(_ value: Value) throws {
+        let codec = ValueCodec<Value>.messagePack
+        #expect(try codec.decode(codec.encode(value)) == value)
+    }
+
+    @Test func valuesComeBack() throws {
+        try roundTrip(Everything())
+        try roundTrip([Everything(), Everything()])
+        try roundTrip(Interleaved())
+        try roundTrip("text")
+        try roundTrip(-33)
+        try roundTrip(Int?.none)
+        try roundTrip([String: [Int]]())
+        try roundTrip(Dictionary(uniqueKeysWithValues: (0..<70_000).map { ("key \($0)", $0) }))
+    }
+
+    /// From the format's specification: other languages write and read the same.
+    @Test func bytesAreThoseOfTheFormat() throws {
+        struct Compact: Codable { var compact = true, schema = 0 }
+        let compact: [UInt8] = [0x82, 0xa7] + Array("compact".utf8) + [0xc3, 0xa6] + Array("schema".utf8) + [0]
+        #expect(try MessagePackEncoder.encode(Compact()) == compact)
+        let numbers = [127, 128, 255, 256, 65_536, 1 << 32, -1, -32, -33, -129, -32_769, -1 << 40]
+        #expect(
+            try MessagePackEncoder.encode(numbers) == [
+                0x9c, 0x7f, 0xcc, 0x80, 0xcc, 0xff, 0xcd, 1, 0, 0xce, 0, 1, 0, 0, 0xcf, 0, 0, 0, 1, 0, 0, 0, 0, 0xff, 0xe0, 0xd0, 0xdf,
+                0xd1,
+                0xff, 0x7f, 0xd2, 0xff, 0xff, 0x7f, 0xff, 0xd3, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0,
+            ])
+        #expect(try MessagePackEncoder.encode([UInt8](repeating: 1, count: 2)) == [0xc4, 2, 1, 1])
+    }
+
+    /// What other programs write in another form, and fields that one side does not know.
+    @Test func formsThatOthersChooseAreRead() throws {
+        struct Known: Codable, Equatable { var a: Double, b: Int? }
+        // {"x": [ext, {1: nil}], "a": 1, "b": 2.0}
+        let bytes: [UInt8] = [0x83, 0xa1, 0x78, 0x92, 0xd4, 5, 9, 0x81, 1, 0xc0, 0xd9, 1, 0x61, 1, 0xa1, 0x62, 0xca, 0x40, 0, 0, 0]
+        #expect(try MessagePackDecoder.decode(Known.self, from: bytes) == Known(a: 1, b: 2))
+        #expect(try MessagePackDecoder.decode([UInt8].self, from: [0x92, 7, 0xcc, 8]) == [7, 8])
+        #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Int8.self, from: [0xcc, 200]) }
+        #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(String.self, from: [0xa1, 0xff]) }
+        #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Int.self, from: [1, 1]) }
+    }
+
+    /// A stored value may have been cut or changed: an error, at once, whatever it is.
+    @Test(arguments: Seeds.chosen(1...1)) func anythingElseIsAnError(seed: UInt64) throws {
+        let bytes = try MessagePackEncoder.encode(Everything(long: "x"))
+        print("changed MessagePack: PEERCACHE_SEED=\(seed)")
+        for length in 0..<bytes.count {
+            #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Everything.self, from: Array(bytes[..<length])) }
+        }
+        var random = SeededRandom(seed: seed)
+        for _ in 0..<2_000 {
+            var changed = bytes
+            for _ in 0..<Int.random(in: 1...4, using: &random) {
+                changed[Int.random(in: changed.indices, using: &random)] = .random(in: 0...255, using: &random)
+            }
+            _ = try? MessagePackDecoder.decode(Everything.self, from: changed)
+        }
+        // Counts of what is not there, and values within each other without end.
+        #expect(throws: DecodingError.self) { try MessagePackDecoder.decode([Int].self, from: [0xdd, 255, 255, 255, 255, 1]) }
+        #expect(throws: DecodingError.self) { try MessagePackDecoder.decode([String: Int].self, from: [0xdf, 255, 255, 255, 255, 1]) }
+        let level: [UInt8] = [0x81, 0xa5] + Array("child".utf8), deep = Array(repeatElement(level, count: 100_000).joined()) + [0xc0]
+        #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Tree.self, from: deep) }
+    }
+
+    /// Encoding what nests too deep stored what nobody could read, and from some thousand levels on it ended the process.
+    @Test func whatNestsTooDeepIsNotStored() throws {
+        for codec in [ValueCodec<Nest>.json, .messagePack] {
+            for levels in [1, 200, 255] { _ = try codec.decode(codec.encode(Nest(levels: levels))) }
+            for levels in [256, 257, 300, 600, 10_000] {
+                let error = #expect(throws: NestedTooDeep.self, "\(codec.name), \(levels)") { try codec.encode(Nest(levels: levels)) }
+                #expect(error?.description.contains("511") == true)
+            }
+        }
+    }
+
+    @Test func containersWithinEachOtherCountAsLevels() throws {
+        _ = try MessagePackSource(MessagePackEncoder.encode(Ladder(levels: 500)))
+        for levels in [520, 100_000] { #expect(throws: NestedTooDeep.self) { try MessagePackEncoder.encode(Ladder(levels: levels)) } }
+    }
+
+    @Test func encodersEndWithTheirValue() throws {
+        final class Seen { weak var encoder: AnyObject? }
+        struct Watching: Encodable {
+            let seen: Seen
+            func encode(to encoder: any Encoder) throws {
+                var container = encoder.unkeyedContainer()
+                var inner = container.nestedContainer(keyedBy: Ladder.Keys.self)
+                try inner.encode(1, forKey: .inner)
+                seen.encoder = encoder as AnyObject
+            }
+        }
+        let seen = Seen()
+        #expect(try MessagePackEncoder.encode(Watching(seen: seen)).count > 1)
+        #expect(seen.encoder == nil)
+    }
+}

@@ -1,0 +1,293 @@
+import Dispatch
+import NIOCore
+import NIOPosix
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheStore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Retries and placement changes spend a call's one deadline.
+///
+/// The tests count requests instead of measuring time. A busy machine can only lower the count, and a renewed deadline raises it.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct CallDeadlineTests {
+    enum Call: CaseIterable {
+        case get, getIfPresent, set, update
+
+        var request: RequestKind {
+            switch self {
+            case .get: .get
+            case .getIfPresent, .update: .look
+            case .set: .set
+            }
+        }
+
+        func run(on cache: Cache<Int, Int>) async throws {
+            switch self {
+            case .get: _ = try await cache.get(1)
+            case .getIfPresent: _ = try await cache.getIfPresent(1)
+            case .set: try await cache.set(1, 1)
+            case .update: try await cache.update(1) { $0 = 1 }
+            }
+        }
+    }
+
+    /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
+    private func withScriptedOwner(
+        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true), group: any EventLoopGroup = testEventLoopGroup(),
+        answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
+        _ body: (CachePeer, Cache<Int, Int>, ScriptedPeer) async throws -> Void
+    ) async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+            let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
+            try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
+                try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
+                try await body(peer, cache, owner)
+            }
+        }
+    }
+
+    /// Publishes the same owners under a new digest, which a waiting call sees as a placement change.
+    private static func changePlacement(at peer: CachePeer) {
+        let routing = peer.cluster.table.routing
+        #expect(throws: Never.self) {
+            let placement = try Placement.build(members: routing.placement.members, digest: routing.digest &+ 1, ranks: 1)
+            peer.cluster.table.publish(Routing(placement: placement, me: routing.me, view: routing.view))
+        }
+    }
+
+    private static func respond(
+        _ status: ResponseStatus, to id: UInt64, on connection: PeerConnection, of peer: CachePeer, after delay: Duration
+    ) {
+        Task {
+            try await ClusterClock.sleep(for: delay)
+            var response = WireResponse(id: id, status: status)
+            response.placement = peer.cluster.table.routing.digest
+            connection.respond(response)
+        }
+    }
+
+    @Test(arguments: Call.allCases, [false, true]) func slowRefusalsDoNotExtendDeadline(call: Call, placementChanges: Bool) async throws {
+        try await withScriptedOwner { request, connection, peer in
+            guard request.kind == call.request else { return false }
+            let id = request.id
+            Task {
+                try await ClusterClock.sleep(for: .milliseconds(400))
+                if placementChanges { Self.changePlacement(at: peer) }
+                var refusal = WireResponse(id: id, status: .notOwner)
+                refusal.placement = peer.cluster.table.routing.digest
+                connection.respond(refusal)
+            }
+            return true
+        } _: { _, cache, owner in
+            let error = await #expect(throws: PeerCacheError.self) { try await call.run(on: cache) }
+            // A write is indeterminate if the deadline passes before its last refusal arrives.
+            #expect(error?.code == .peerUnreachable || (call == .set && error?.code == .indeterminate))
+            try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
+            #expect(owner.count(of: call.request) <= 3, "only three round trips of 400 ms can start within one second")
+        }
+    }
+
+    @Test(arguments: ["getIfPresent", "set", "setMany", "remove", "removeMany", "invalidate", "update", "keys"])
+    func waitForStartingPeerSpendsTheDeadline(call: String) async throws {
+        let firstTimeout = Lock<UInt32?>(nil)
+        try await withScriptedOwner { request, _, _ in
+            guard request.kind != .readClock, request.cache.count > 0 else { return false }
+            firstTimeout.withLock { $0 = $0 ?? request.deadlineMilliseconds }
+            return true
+        } _: { peer, cache, _ in
+            let life = peer.cluster.life
+            try await eventually("the peer has started") { life.isRunning }
+            life.found(false)
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                defer { group.cancelAll() }
+                group.addTask {
+                    switch call {
+                    case "getIfPresent": _ = try await cache.getIfPresent(1)
+                    case "set": try await cache.set(1, 1)
+                    case "setMany": try await cache.setMany([1: 1, 2: 2])
+                    case "remove": try await cache.remove(1)
+                    case "removeMany": try await cache.removeMany([1, 2])
+                    case "invalidate": await cache.invalidate(1)
+                    case "update": try await cache.update(1) { $0 = 1 }
+                    default: _ = try await cache.keys()
+                    }
+                }
+                try await eventually("the call waits") { if case .searching(_, _?) = life.now { true } else { false } }
+                try await ClusterClock.sleep(for: .milliseconds(400))
+                life.found(true)
+                try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
+                #expect(try #require(firstTimeout.withLock { $0 }) <= 600)
+            }
+        }
+    }
+
+    @Test(arguments: [RequestKind.getMany, .setMany]) func leftoverKeysKeepTheDeadlineOfTheirBatch(batch: RequestKind) async throws {
+        let single: RequestKind = batch == .getMany ? .get : .set
+        try await withScriptedOwner { request, connection, peer in
+            guard request.kind == batch || request.kind == single else { return false }
+            let id = request.id, kind = request.kind, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
+            Task {
+                try await ClusterClock.sleep(for: delay)
+                // An owner refuses the keys of a `setMany` one by one.
+                var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
+                refusal.placement = peer.cluster.table.routing.digest
+                [1, 1 as UInt8].withUnsafeBytes { refused in
+                    if kind == .setMany { refusal.value = refused }
+                    connection.respond(refusal)
+                }
+            }
+            return true
+        } _: { _, cache, owner in
+            await #expect(throws: PeerCacheError.self) {
+                if batch == .getMany { _ = try await cache.getMany([1, 2]) } else { try await cache.setMany([1: 1, 2: 2]) }
+            }
+            try await eventually("the owner has received a single request") { owner.count(of: single) > 0 }
+            #expect(owner.count(of: single) <= 4, "for each key, only two round trips of 200 ms can start in the remaining 300 ms")
+        }
+    }
+
+    /// With `ackedBy: 2` the keys are written individually, and the last one starts only when an earlier one has finished.
+    @Test func individualWritesOfSetManyShareOneDeadline() async throws {
+        let width = LoadPace.widthMax, received = Lock(0)
+        try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in
+            guard request.kind == .set else { return false }
+            let isEarly = received.withLock { exchange(&$0, with: $0 + 1) } < width
+            Self.respond(isEarly ? .ok : .notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(isEarly ? 700 : 200))
+            return true
+        } _: { _, cache, owner in
+            let values = Dictionary(uniqueKeysWithValues: (0...width).map { ($0, $0) })
+            await #expect(throws: PeerCacheError.self) { try await cache.setMany(values) }
+            try await eventually("the owner has received a request") { owner.count(of: .set) > 0 }
+            #expect(owner.count(of: .set) <= width + 2, "only two round trips of 200 ms can start in the remaining 300 ms")
+        }
+    }
+
+    @Test func largeValuesGetMoreTime() async throws {
+        try await runAlone(testConfiguration()) { peer in
+            let now = ClusterClock.monotonicNanoseconds
+            #expect(peer.cluster.batchDeadline(keyCount: 10, byteCount: 20 << 20) >= now + 3 * peer.cluster.callTimeout)
+        }
+    }
+
+    @Test func batchesOfSetManyShareOneDeadline() async throws {
+        let timeouts = Lock<[UInt32]>([])
+        try await withScriptedOwner { request, connection, _ in
+            guard request.kind == .setMany else { return false }
+            timeouts.withLock { $0.append(request.deadlineMilliseconds) }
+            let id = request.id
+            Task {
+                try await ClusterClock.sleep(for: .milliseconds(700))
+                Self.respond(to: id, on: connection, with: ByteBuffer(repeating: 0, count: 2))
+            }
+            return true
+        } _: { _, cache, owner in
+            // Two of these values fit into one request. The owner acknowledges single writes at once.
+            let value = ByteBuffer(repeating: 0, count: 60_000)
+            try? await cache.core.writeMany(
+                (0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil, since: ClusterClock.monotonicNanoseconds)
+            try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
+            #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch has used 700 ms of the second")
+        }
+    }
+
+    @Test(arguments: [Call.set, .update]) func placementChangeDoesNotRestartWaitForUnresponsiveOwner(call: Call) async throws {
+        try await withScriptedOwner { request, _, peer in
+            guard request.kind == call.request else { return false }
+            Task { Self.changePlacement(at: peer) }
+            return true
+        } _: { _, cache, owner in
+            try await expectError(call == .set ? .indeterminate : .peerUnreachable) { try await call.run(on: cache) }
+            try await eventually("the owner has received a request") { owner.count(of: call.request) > 0 }
+            #expect(owner.count(of: call.request) == 1, "the first request used up the deadline")
+        }
+    }
+
+    // MARK: Transactions
+
+    private static func respond(to id: UInt64, on connection: PeerConnection, with value: ByteBuffer) {
+        var response = WireResponse(id: id, status: .ok)
+        value.withUnsafeReadableBytes { bytes in
+            response.value = bytes
+            connection.respond(response)
+        }
+    }
+
+    private static func grantLock(to id: UInt64, on connection: PeerConnection, found: Found? = nil) {
+        respond(to: id, on: connection, with: LockReply(valueBytesMax: 1 << 20, looks: [Look(found: found, guardStamp: .zero)]).encoded())
+    }
+
+    /// Locks key 1, and sleeps until `elapsed` after the lock's deadline.
+    private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
+        let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
+        let locked = try await LockedKeys([cache.core.key(1.keyBytes)], of: cache.core, .write, valueBytesMax: nil, deadline: deadline)
+        try await ClusterClock.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
+        return try #require(locked)
+    }
+
+    private func expectBothAttemptsToFail(_ locked: LockedKeys) async throws {
+        let change = ByteCache.Change.store(ByteBuffer(string: "1"), ttl: nil)
+        #expect(try await !locked.writeIfLocked(change, to: 1.keyBytes))
+        try await expectError(.peerUnreachable) { try await locked.writeWithoutLock(change, to: 1.keyBytes) }
+    }
+
+    @Test func writeAfterLostLockKeepsTheDeadlineOfTheTransaction() async throws {
+        try await withScriptedOwner { request, connection, peer in
+            switch request.kind {
+            case .lock: Self.grantLock(to: request.id, on: connection)
+            case .change, .look: Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
+            default: return false
+            }
+            return true
+        } _: { _, cache, owner in
+            try await expectBothAttemptsToFail(try await lock(cache, thenSpend: .milliseconds(1700)))
+            try await eventually("the owner has received the second attempt") { owner.count(of: .look) > 0 }
+            #expect(owner.count(of: .look) == 1, "the first attempt left no time for a retry")
+        }
+    }
+
+    /// Otherwise each key of a large transaction would wait for its own attempts.
+    @Test(.realTime) func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
+        defer { group.shutdownGracefully { _ in } }
+        try await withScriptedOwner(group: group) { request, connection, _ in
+            if request.kind == .inspect { stall.wait() }
+            if request.kind == .lock { Self.grantLock(to: request.id, on: connection) }
+            return request.kind == .lock
+        } _: { _, cache, owner in
+            let locked = try await lock(cache, thenSpend: .seconds(2)), patience = Patience(.seconds(60))
+            do {
+                defer { stall.signal() }
+                // This call returns when the connection has declared the owner unresponsive.
+                _ = await cache.core.cluster.call(owner.id, cache.core.message(.inspect), patience: patience, leavesSilent: true)
+                try await expectBothAttemptsToFail(locked)
+            }
+            _ = await cache.core.cluster.call(owner.id, Message(.readClock), patience: patience)
+            #expect(owner.count(of: .change) + owner.count(of: .look) == 0)
+        }
+    }
+
+    /// A lock first completes a pending removal of its key, and fetches a large value with a request of its own.
+    @Test(arguments: [RequestKind.remove, .get]) func stepsOfLockingKeepTheDeadlineOfTheLock(step: RequestKind) async throws {
+        let large = Found(bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)
+        let shortestTimeout = Lock(UInt32.max)
+        try await withScriptedOwner { request, connection, _ in
+            if request.kind == step { shortestTimeout.withLock { $0 = min($0, request.deadlineMilliseconds) } }
+            if request.kind == .lock { Self.grantLock(to: request.id, on: connection, found: large) }
+            return request.kind == .lock || request.kind == step
+        } _: { peer, cache, _ in
+            let core = cache.core, key = 1.keyBytes
+            if step == .remove { core.pendingRemovals.remember(.key(HeldKey(core.key(key), of: core))) }
+            try await eventually("a request has less time than requestTimeout") {
+                let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
+                _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)
+                return shortestTimeout.withLock { $0 } <= 500
+            }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// A cluster that is older than a minute, and a peer whose clock is wrong.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterClockTests {
+    /// It writes and clears before it finds the others: none of that may stand against what is written afterwards.
+    @Test(arguments: [3600, -3600]) func aPeerThatBeganWithAWrongClockWorks(seconds: Int64) async throws {
+        let wrong = ClusterClock(wall: { UInt64(Int64(ClusterClock.wallMilliseconds) + seconds * 1000) })
+        let first = try CachePeer(configuration: testConfiguration(), me: .random(), clock: ClusterClock(ageMilliseconds: 3_600_000))
+        let source = LateSource()
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { try await first.run() }
+            try await eventually("it listens") { first.address != nil }
+            let second = try CachePeer(
+                configuration: testConfiguration { $0.discovery = .custom(source) }, me: .random(), clock: wrong)
+            let id = second.id
+            group.addTask { try await second.run() }
+            let caches = [first, second].map { $0.cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600))) }
+            try await caches[1].set("old", "alone")
+            try await caches[1].removeAll()
+            source.found(try #require(first.address))
+            try await eventually("they are one cluster", seconds: 40) {
+                [first, second].allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
+            }
+            #expect((second.id == id) == (seconds < 0), "only a clock that goes back needs another id")
+            for number in 0..<50 {
+                try await caches[number % 2].set("k\(number)", "v\(number)")
+                try await caches[1 - number % 2].expect("k\(number)", "v\(number)")
+            }
+            let ahead = Int64(second.cluster.clock.reading() >> 16) - Int64(first.cluster.clock.reading() >> 16)
+            #expect(abs(ahead) < 10_000)
+        }
+    }
+
+    /// Knows nobody at first.
+    private final class LateSource: PeerDiscovery {
+        private let addresses = Lock<[String]>([])
+        func found(_ address: String) { addresses.withLock { $0 = [address] } }
+        func peers() async throws -> [String] { addresses.withLock { $0 } }
+    }
+}

@@ -1,0 +1,30 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+import PeerCacheTestTraits
+
+/// Where keys go. Instances of the old and the new revision must agree on it during a deploy: when it changes, `SettingsFingerprint.placementRule`
+/// must as well, and they refuse each other.
+@Suite(.parallel) struct KeyPlacementTests {
+    @Test func keysAreHashedAsBefore() throws {
+        let root = try HashKey([UInt8](1...32), security: .insecure, cluster: "shop")
+        #expect(root.fingerprint == 326369034602929138)
+        let hash = "42".withKeyBytes { root.hashSecret(cache: "users").hash($0) }
+        #expect(hash == 2771118013483545930)
+        let types = CacheTypes(key: "Int", value: "User", codec: "json", isVersioned: false, local: [])
+        #expect(types.fingerprint == 2208616249)
+    }
+
+    @Test func slotsArePlacedAsBefore() throws {
+        let members = (1...5 as ClosedRange<UInt64>).map { number in
+            PlacementMember(id: PeerID(high: number, low: number), weight: Int(1 + number % 2), zone: number < 3 ? "a" : "b")
+        }
+        let placement = try Placement.build(members: members, digest: 1, ranks: 3)
+        let holders = (0..<Slot.count).compactMap(Slot.init(index:)).flatMap { placement.peerIndices(of: $0, copies: 3).map(UInt8.init) }
+        #expect(holders.withUnsafeBytes { publicHash($0) } == 5629353883286472810)
+    }
+}

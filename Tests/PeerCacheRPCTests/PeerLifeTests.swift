@@ -1,0 +1,77 @@
+import PeerCacheCore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheRPC
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+@Suite(.simulated, .timeLimit(.minutes(2))) struct PeerLifeTests {
+    /// Web frameworks hide the error, and each request took two seconds.
+    @Test func aPeerThatIsUsedAndNotRunIsLoggedOnce() async throws {
+        let log = RecordedLog()
+        let peer = try CachePeer(
+            configuration: testConfiguration {
+                $0.requestTimeout = .milliseconds(10)
+                $0.logger = log.logger
+            })
+        let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
+        for _ in 0..<3 { try await expectError(.notRunning) { _ = try await cache.get(1) } }
+        #expect(log.lines.filter { $0.hasPrefix("warning") && $0.contains("never run") }.count == 1, "\(log.lines)")
+    }
+
+    /// Each waited for `requestTimeout`: with an hour this test would not end.
+    @Test func whileOthersAreLookedForOperationsWaitOnceTogether() async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        let changes = ChangeSignal()
+        let brief = PeerLife(changes: changes, patience: .milliseconds(10), logger: testConfiguration().logger)
+        brief.enter(.searching(peer.transport, waitingEnds: nil))
+        try await brief.started()
+        guard case .searching(_, let waitingEnds?) = brief.now else {
+            Issue.record("\(brief.now)")
+            return
+        }
+        let patient = PeerLife(changes: changes, patience: .seconds(3600), logger: testConfiguration().logger)
+        patient.enter(.searching(peer.transport, waitingEnds: waitingEnds))
+        for _ in 0..<10 { try await patient.started() }
+    }
+
+    @Test func aCancelledPeerGivesItsPortBackAndSaysThatItLeaves() async throws {
+        try await withCluster(of: 1) { peers in
+            let was = Lock((port: 0, id: ""))
+            try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { peer in
+                try await eventually("they have met") { peers[0].snapshot().memberCount == 2 }
+                let port = try #require(peer.address?.split(separator: ":").last.flatMap { Int($0) })
+                was.withLock { $0 = (port, peer.id) }
+            }
+            let (port, id) = was.withLock { $0 }
+            #expect(throws: RawRequest.Failed.self) { try RawRequest(port: port) }
+            // Not dead, as it would be if its connection had closed before it said so.
+            try await eventually("it has left") { peers[0].snapshot().members.first { $0.id == id }?.status == "left" }
+        }
+    }
+
+    @Test func operationsGoOnWhenOthersHaveBeenFound() async throws {
+        let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .seconds(60) })
+        let life = peer.cluster.life
+        #expect(life.start())
+        #expect(!life.start(), "run() was called before")
+        let operation = Task { try await life.started() }
+        life.enter(.searching(peer.transport, waitingEnds: nil))
+        #expect(!life.speaksAsOwner)
+        life.found(true)
+        try await operation.value
+        #expect(life.speaksAsOwner)
+        life.stop(peer.transport)
+        #expect(life.speaksAsOwner, "it still answers")
+        life.found(false)
+        guard case .stopping = life.now else {
+            Issue.record("\(life.now)")
+            return
+        }
+        life.enter(.stopped)
+        try await expectError(.shuttingDown) { try await PeerCacheError.converting { try await life.started() } }
+    }
+}

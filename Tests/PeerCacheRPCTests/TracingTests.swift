@@ -1,0 +1,70 @@
+#if Tracing
+import InMemoryTracing
+import Testing
+import Tracing
+
+@testable import PeerCache
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// The tracer is the process's: it is installed once, and spans are told apart by the name of the cache.
+@Suite(.simulated, .timeLimit(.minutes(1)), .serialized) struct TracingTests {
+    private static let tracer = {
+        let tracer = InMemoryTracer()
+        InstrumentationSystem.bootstrap(tracer)
+        return tracer
+    }()
+
+    private func spans(of cache: String) -> [FinishedInMemorySpan] {
+        Self.tracer.finishedSpans.filter { $0.operationName.hasSuffix(" \(cache)") }
+    }
+
+    @Test func aReadIsOneTraceFromItsCallerIntoTheLoaderOfTheOwner() async throws {
+        let tracer = Self.tracer
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { peer in
+                peer.cache("traced", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { id in
+                    withSpan("query") { _ in "row \(id)" }
+                }
+            }
+            // Until then the owner asks former ones, which are calls of their own.
+            try await eventually("the keys are placed") { peers.allSatisfy(\.readiness.isReady) }
+            var id = 0
+            while try await caches[0].explain(id).isOwnedHere { id += 1 }
+            try await withSpan("request") { _ in try await caches[0].expect(id, "row \(id)") }
+            let request = try #require(tracer.finishedSpans.last { $0.operationName == "request" })
+            let trace = tracer.finishedSpans.filter { $0.spanContext.traceID == request.spanContext.traceID }
+            func child(_ parent: FinishedInMemorySpan, _ name: String) throws -> FinishedInMemorySpan {
+                try #require(
+                    trace.first { $0.operationName == name && $0.spanContext.parentSpanID == parent.spanContext.spanID },
+                    "\(name) in \(trace)")
+            }
+            let call = try child(request, "get traced"), load = try child(call, "load traced")
+            _ = try child(load, "query")
+            #expect(call.kind == .client && load.kind == .internal && trace.count == 4)
+            #expect(!trace.contains { "\($0.attributes)".contains("row \(id)") })
+        }
+    }
+
+    @Test func aLoaderThatThrowsFailsItsSpanWithoutItsText() async throws {
+        struct Failure: Error { let secret = "name of a customer" }
+        _ = Self.tracer
+        try await withCluster(of: 1) { peers in
+            let cache = peers[0].cache("failing", key: Int.self, value: String.self) { _ in throw Failure() }
+            await withSpan("request") { _ in _ = try? await cache.get(1) }
+            let span = try #require(spans(of: "failing").first)
+            #expect(span.status?.code == .error && span.errors.isEmpty)
+            #expect(!"\(span.attributes)".contains("customer"))
+        }
+    }
+
+    @Test func whereNobodyTracesThereIsNoSpan() async throws {
+        _ = Self.tracer
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("quiet", key: Int.self, value: String.self) { "row \($0)" } }
+            for id in 0..<50 { try await caches[0].expect(id, "row \(id)") }
+            #expect(spans(of: "quiet").isEmpty)
+        }
+    }
+}
+#endif

@@ -1,0 +1,89 @@
+import NIOCore
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheRedisClient
+@testable import PeerCacheTier
+import PeerCacheTestTraits
+
+@Suite(.parallel) struct RedisClientTests {
+    @Test func addressesAreRead() throws {
+        let plain = try RedisAddress("redis://cache.local")
+        #expect(plain.host == "cache.local" && plain.port == 6379 && plain.user == nil && plain.password == nil && plain.database == 0)
+        let full = try RedisAddress("redis://user:p%40ss%3A%25:word@[::1]:6380/3")
+        #expect(full.host == "::1" && full.port == 6380 && full.user == "user" && full.password == "p@ss:%:word" && full.database == 3)
+        #expect(try RedisAddress("VALKEY://:secret@10.0.0.1/").password == "secret")
+        #expect(try RedisAddress("redis://secret@h").password == "secret")
+    }
+
+    @Test func emptyPasswordWithoutAUserMeansNoLogin() throws {
+        for url in ["redis://:@h", "redis://@h:6379/0"] { #expect(try RedisAddress(url) == RedisAddress("redis://h")) }
+        let named = try RedisAddress("redis://user:@h")
+        #expect(named.user == "user" && named.password == "")
+    }
+
+    @Test(arguments: [
+        ("127.0.0.1:6379", "scheme"), ("rediss://h", "TLS"), ("redis+sentinel://h", "Sentinel"), ("redis-cluster://h", "cluster"),
+        ("redis://a,b", "several"), ("redis://", "no host"), ("redis://h:0", "port"), ("redis://h:x", "port"), ("redis://h/x", "database"),
+        ("redis://h?db=1", "options"), ("redis://:hunter2%@h", "%25"), ("redis://[::1", "bracket"), ("redis://:hunter2@h:99999", "port"),
+        ("unix:///run/redis", "socket"), ("redis://user:x/hunter2", "database"), (":hunter2@redis://h", "scheme"),
+    ])
+    func whatCannotBeIsRefusedWithAReason(url: String, reason: String) throws {
+        var configuration = CachePeerConfiguration(cluster: "c")
+        configuration.tier = .redis(url)
+        let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
+        let text = try #require(error).description
+        #expect(text.contains("tier: the URL") && text.contains(reason) && !text.contains("hunter2"), "\(text)")
+    }
+
+    @Test func repliesArriveInAnyPieces() throws {
+        let text = "+OK\r\n$5\r\na\r\nb\r\r\n:-7\r\n$-1\r\n$0\r\n\r\n-ERR no\r\n_\r\n"
+        let bytes = RedisReply.bytes(Array("a\r\nb\r".utf8))
+        let expected: [RedisReply] = [.status("OK"), bytes, .integer(-7), .null, .bytes([]), .error("ERR no"), .null]
+        for size in 1...text.utf8.count {
+            var input = ByteBuffer(), replies: [RedisReply] = [], rest = Array(text.utf8)[...]
+            while !rest.isEmpty {
+                input.writeBytes(rest.prefix(size))
+                rest = rest.dropFirst(size)
+                while let reply = try RedisReplyParser(bytesMax: 5).next(&input) { replies.append(reply) }
+            }
+            #expect(replies == expected && input.readableBytes == 0, "in pieces of \(size)")
+        }
+    }
+
+    @Test(arguments: [
+        "$6\r\nabcdef\r\n", "*1\r\n$1\r\na\r\n", "HTTP/1.1 400 Bad Request\r\n", "$-2\r\n", ":x\r\n", "$3\r\nabcde\r\n", "\n", "+a\n",
+    ])
+    func whatIsNotTheProtocolEndsIt(text: String) {
+        #expect(throws: RedisProtocolError.self) {
+            var input = ByteBuffer(string: text)
+            _ = try RedisReplyParser(bytesMax: 5).next(&input)
+        }
+    }
+
+    @Test func aLineWithoutEndEndsIt() throws {
+        func reply(to count: Int) throws -> RedisReply? {
+            var input = ByteBuffer(repeating: UInt8(ascii: "+"), count: count)
+            return try RedisReplyParser(bytesMax: 5).next(&input)
+        }
+        #expect(try reply(to: 1000) == nil)
+        #expect(throws: RedisProtocolError.self) { try reply(to: 70_000) }
+    }
+
+    @Test func serversThatCannotBeTheTierAreNamed() throws {
+        func state(_ info: String) throws -> String { try RedisTierStore.state(RedisTierStore.info([.bytes(Array(info.utf8))])) }
+        #expect(try state("# Server\r\nredis_mode:standalone\r\nrun_id:abc\r\nrole:master\r\n") == "abc")
+        // A server that was a replica meanwhile has kept its `run_id`, and may have lost what was written before.
+        let before = try state("run_id:abc\r\nrole:master\r\nmaster_replid:1\r\n")
+        #expect(try state("run_id:abc\r\nrole:master\r\nmaster_replid:2\r\n") != before)
+        #expect(try state("master_replid:def\r\nrole:master\r\n") == "def")
+        for (info, reason) in [
+            ("redis_mode:sentinel", "Sentinel"), ("server_mode:cluster", "cluster"), ("run_id:a\r\nrole:slave", "replica"),
+            ("role:master", "run_id"),
+        ] {
+            let error = #expect(throws: RedisTierStore.Problem.self) { try state(info + "\r\n") }
+            #expect("\(try #require(error))".contains(reason))
+        }
+    }
+}

@@ -1,0 +1,291 @@
+import PeerCacheCore
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+import WireSamples
+
+@testable import PeerCache
+@testable import PeerCacheRegions
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Two regions of two peers each, in this process.
+@Suite(.simulated, .timeLimit(.minutes(3))) struct RegionTests {
+    /// Addresses of a region.
+    private final class Seeds: PeerDiscovery {
+        let addresses = Lock<[String]>([])
+
+        func peers() async throws -> [String] { addresses.withLock { $0 } }
+    }
+
+    /// The databases of both regions, by region.
+    private final class Rows: Sendable {
+        private let rows = Lock<[String: [Int: String]]>([:])
+        let loads = Lock(0)
+
+        func write(_ text: String, to keys: Range<Int>, in regions: [String] = ["eu", "us"]) {
+            rows.withLock { rows in
+                for region in regions { for key in keys { rows[region, default: [:]][key] = text } }
+            }
+        }
+
+        func row(_ key: Int, in region: String) -> String? {
+            loads.withLock { $0 += 1 }
+            return rows.withLock { $0[region]?[key] }
+        }
+    }
+
+    private struct Regions {
+        let eu: TestCluster, us: TestCluster
+        let rows: Rows
+        let options: CacheOptions
+
+        func cache(_ peer: CachePeer) -> Cache<Int, String> {
+            let region = peer.configuration.identity.region, rows = rows
+            return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0, in: region) }
+        }
+
+        func caches(_ cluster: TestCluster) -> [Cache<Int, String>] { cluster.peers.map(cache) }
+
+        /// Cuts the ways of one region's peers to the other one; nil: joins them.
+        func cut(_ peers: [CachePeer], from others: TestCluster?) async throws {
+            for peer in peers {
+                peer.regions?.links.forEach { ($0.observer as? CachePeer)?.cutOff(from: others?.peers.compactMap(\.address) ?? []) }
+            }
+            if others == nil { return }
+            try await eventually("the way is cut") { peers.allSatisfy { $0.snapshot().regions?.first?.isReached == false } }
+        }
+
+        func expect(_ cluster: TestCluster, _ keys: Range<Int>, _ value: String?) async throws {
+            try await eventually("\(value ?? "nothing") is read") {
+                for cache in caches(cluster) { for key in keys where try await cache.get(key) != value { return false } }
+                return true
+            }
+        }
+    }
+
+    private func withRegions(_ options: CacheOptions = CacheOptions(), _ body: (Regions) async throws -> Void) async throws {
+        let seeds = ["eu": Seeds(), "us": Seeds()], rows = Rows()
+        func configure(_ region: String) -> @Sendable (inout CachePeerConfiguration) -> Void {
+            { configuration in
+                configuration.identity.region = region
+                configuration.otherRegions = seeds.filter { $0.key != region }.mapValues { .custom($0) }
+            }
+        }
+        try await withTestCluster(2, configure: configure("eu")) { eu in
+            seeds["eu"]?.addresses.withLock { $0 = eu.peers.compactMap(\.address) }
+            // Clocks of regions may differ by minutes.
+            eu.clock.advance(by: .seconds(300))
+            try await withTestCluster(2, configure: configure("us")) { us in
+                seeds["us"]?.addresses.withLock { $0 = us.peers.compactMap(\.address) }
+                let regions = Regions(eu: eu, us: us, rows: rows, options: options)
+                for cluster in [eu, us] { _ = regions.caches(cluster) }
+                try await eu.settle()
+                try await us.settle()
+                try await eventually("the regions know each other") {
+                    (eu.peers + us.peers).allSatisfy { $0.snapshot().regions?.allSatisfy(\.isReached) == true }
+                }
+                try await body(regions)
+            }
+        }
+    }
+
+    @Test func whatIsWrittenInOneRegionIsOutdatedInTheOther() async throws {
+        try await withRegions(CacheOptions(nearFor: .zero)) { regions in
+            let (eu, us, rows) = (regions.caches(regions.eu), regions.caches(regions.us), regions.rows)
+            rows.write("old", to: 0..<60)
+            try await regions.expect(regions.us, 0..<60, "old")
+            try await regions.expect(regions.eu, 40..<60, "old")
+            rows.write("new", to: 0..<60)
+            for key in 0..<20 { try await eu[key % 2].remove(key) }
+            for key in 20..<40 { try await eu[key % 2].set(key, "new") }
+            for key in 40..<60 { try await eu[key % 2].update(key) { $0 = nil } }
+            try await regions.expect(regions.us, 0..<60, "new")
+            // The same value stays, and nothing comes back.
+            let loads = rows.loads.withLock { $0 }
+            for key in 20..<40 { try await us[key % 2].set(key, "new") }
+            try await eventually("all is told") {
+                (regions.eu.peers + regions.us.peers).allSatisfy { $0.snapshot().regions?.allSatisfy { $0.keysWaiting == 0 } == true }
+            }
+            for key in 20..<40 {
+                #expect(try await eu[0].get(key) == "new")
+                #expect(try await us[0].get(key) == "new")
+            }
+            #expect(rows.loads.withLock { $0 } == loads)
+            // Counters count by region.
+            for cache in [eu[0], us[0]] { for _ in 0..<3 { try await cache.update(100) { $0 = ($0 ?? "") + "x" } } }
+            #expect(try await eu[1].get(100) == "xxx")
+            #expect(try await us[1].get(100) == "xxx")
+        }
+    }
+
+    @Test func emptyingGoesAcross() async throws {
+        try await withRegions { regions in
+            regions.rows.write("old", to: 0..<20)
+            let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
+            for key in 0..<10 { try await us[0].set(key, "tagged", tags: ["t"]) }
+            try await regions.expect(regions.us, 0..<10, "tagged")
+            try await regions.expect(regions.us, 10..<20, "old")
+            regions.rows.write("new", to: 0..<20)
+            try await eu[0].removeAll(tagged: "t")
+            try await regions.expect(regions.us, 0..<10, "new")
+            #expect(try await us[1].get(15) == "old")
+            try await eu[1].removeAll()
+            try await regions.expect(regions.us, 0..<20, "new")
+        }
+    }
+
+    /// While the regions are apart, one is deployed anew, and the other one goes on with what it has.
+    @Test func afterABreakNothingOutdatedIsRead() async throws {
+        try await withRegions { regions in
+            regions.rows.write("old", to: 0..<50)
+            try await regions.expect(regions.us, 0..<50, "old")
+            let before = regions.eu.peers
+            try await regions.cut(before, from: regions.us)
+            regions.rows.write("new", to: 0..<50)
+            for key in 0..<25 { try await regions.caches(regions.eu)[key % 2].remove(key) }
+            try await eventually("it is noted") { before.contains { ($0.snapshot().regions?.first?.keysWaiting ?? 0) > 0 } }
+            try await regions.expect(regions.us, 0..<25, "old")
+            let added = try await regions.eu.join()
+            try await regions.cut([added], from: regions.us)
+            for peer in before { try await regions.eu.stop(peer) }
+            for key in 25..<50 { try await regions.cache(added).remove(key) }
+            try await regions.expect(regions.us, 0..<50, "old")
+            try await regions.cut([added], from: nil)
+            try await regions.expect(regions.us, 0..<50, "new")
+        }
+    }
+
+    @Test func whatADeadOwnerDidNotTellItsSuccessorTells() async throws {
+        try await withRegions { regions in
+            regions.rows.write("old", to: 0..<50)
+            try await regions.expect(regions.us, 0..<50, "old")
+            let owner = regions.eu.peers[0], cache = regions.cache(owner)
+            try await regions.cut([owner], from: regions.us)
+            var keys: [Int] = []
+            for key in 0..<50 where try await cache.explain(key).isOwnedHere { keys.append(key) }
+            regions.rows.write("new", to: 0..<50)
+            for key in keys { try await cache.remove(key) }
+            try await regions.eu.kill(owner)
+            try await eventually("its successor tells") {
+                for key in keys where try await regions.caches(regions.us)[0].get(key) != "new" { return false }
+                return true
+            }
+            #expect(!keys.isEmpty)
+        }
+    }
+
+    @Test func whatALateDatabaseSaidIsLoadedAgain() async throws {
+        try await withRegions { regions in
+            regions.rows.write("old", to: 0..<5)
+            try await regions.expect(regions.us, 0..<5, "old")
+            regions.rows.write("new", to: 0..<5, in: ["eu"])
+            for key in 0..<5 { try await regions.caches(regions.eu)[0].remove(key) }
+            let loads = regions.rows.loads.withLock { $0 }
+            try await eventually("it is loaded from the late database") {
+                for key in 0..<5 { _ = try await regions.caches(regions.us)[0].get(key) }
+                return regions.rows.loads.withLock { $0 } >= loads + 5
+            }
+            try await regions.expect(regions.us, 0..<5, "old")
+            regions.rows.write("new", to: 0..<5)
+            regions.us.clock.advance(by: .seconds(5))
+            try await regions.expect(regions.us, 0..<5, "new")
+        }
+    }
+
+    @Test func valuesFollow() async throws {
+        try await withRegions(CacheOptions(ttl: .seconds(600), nearFor: .zero, acrossRegions: .values)) { regions in
+            let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
+            // The peers have just met: for half a minute an owner cannot say whether others have written to its keys.
+            for cluster in [regions.eu, regions.us] {
+                try await eventually("owners know what was written") {
+                    cluster.clock.advance(by: .seconds(1))
+                    return regions.caches(cluster).map(\.core).allSatisfy { cache in
+                        (0...30).allSatisfy {
+                            (cache.observers.last as? PeerCacheRegions.Regions)?.mayTell(of: cache, cache.key($0.keyBytes)) == false
+                        }
+                    }
+                }
+            }
+            // There is nothing to load.
+            for key in 0..<20 { try await eu[key % 2].set(key, "eu", tags: ["t"]) }
+            try await regions.expect(regions.us, 0..<20, "eu")
+            for key in 0..<10 { try await us[key % 2].update(key) { $0 = ($0 ?? "") + ", us" } }
+            try await regions.expect(regions.eu, 0..<10, "eu, us")
+            try await regions.expect(regions.us, 0..<10, "eu, us")
+            try await us[0].remove(1)
+            try await regions.expect(regions.eu, 1..<2, nil)
+            // With their tags and their time to live.
+            try await us[0].removeAll(tagged: "t")
+            try await regions.expect(regions.eu, 10..<20, nil)
+            try await eu[0].set(30, "short", ttl: .seconds(60))
+            try await regions.expect(regions.us, 30..<31, "short")
+            regions.us.clock.advance(by: .seconds(60))
+            #expect(try await us[1].get(30) == nil)
+        }
+    }
+
+    @Test func valuesFollowToOneRegionOnly() async throws {
+        let somewhere = CachePeerConfiguration.Discovery.peers(["\(ClosedPorts.first)"])
+        let peer = try CachePeer(
+            configuration: testConfiguration {
+                $0.identity.region = "eu"
+                $0.otherRegions = ["us": somewhere, "asia": somewhere]
+            })
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: CacheOptions(acrossRegions: .values))
+        await #expect { try await cache.get(1) } throws: { "\($0)".contains("use .removals") }
+    }
+
+    @Test func aCacheCanKeepToItsRegion() async throws {
+        try await withRegions(CacheOptions(acrossRegions: .nothing)) { regions in
+            let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
+            try await us[0].set(1, "us")
+            try await eu[0].set(1, "eu")
+            try await eu[0].removeAll()
+            #expect(regions.eu.peers.allSatisfy { $0.snapshot().regions?.first?.keysWaiting == 0 })
+            #expect(try await us[1].get(1) == "us")
+        }
+    }
+
+    /// As when `discovery` names peers of all regions.
+    @Test func peersOfAnotherRegionAreNoMembers() async throws {
+        let eu = try CachePeer(
+            configuration: testConfiguration {
+                $0.identity.region = "eu"
+                $0.otherRegions = ["us": .peers(["\(ClosedPorts.first)"])]
+            })
+        try await gracefully(eu) {
+            try await eventually("it listens") { eu.address != nil }
+            let us = try CachePeer(
+                configuration: testConfiguration(seeds: [eu.address].compactMap(\.self)) {
+                    $0.identity.region = "us"
+                    $0.otherRegions = ["eu": .peers(["\(ClosedPorts.first)"])]
+                })
+            try await gracefully(us) {
+                try await eventually("it says why") { us.readiness.reasons.contains { $0.contains("otherRegions") } }
+                #expect(us.snapshot().memberCount == 1 && eu.snapshot().memberCount == 1)
+            }
+        }
+    }
+
+    @Test func impossibleRegionsAreRefused() {
+        func refusal(_ region: String, _ others: [String: CachePeerConfiguration.Discovery]) -> String {
+            do {
+                _ = try CachePeer(
+                    configuration: testConfiguration {
+                        $0.identity.region = region
+                        $0.otherRegions = others
+                    })
+                return ""
+            } catch { return "\(error)" }
+        }
+        let somewhere = CachePeerConfiguration.Discovery.peers(["\(ClosedPorts.first)"])
+        #expect(refusal("eu", ["us": somewhere]).isEmpty)
+        #expect(refusal("", ["us": somewhere]).contains("identity.region is empty"))
+        #expect(refusal("us", ["us": somewhere]).contains("leave it out"))
+        #expect(refusal("eu", ["us": .none]).contains("say how to find a peer"))
+        #expect(refusal("eu", ["": somewhere]).contains("1...64 bytes"))
+        #expect(refusal("eu", ["us": .peers(["nowhere"])]).contains("nowhere"))
+    }
+}

@@ -1,0 +1,33 @@
+import Foundation
+import Testing
+import WireSamples
+import PeerCacheTestTraits
+
+/// `PEERCACHE_REGION_HISTORIES=100000` runs more of them.
+@Suite(.parallel) struct SimulatedRegionTests {
+    private let count = ProcessInfo.processInfo.environment["PEERCACHE_REGION_HISTORIES"].flatMap { UInt64($0) } ?? 300
+
+    /// Values that follow from region to region.
+    @Test func noRegionKeepsAnOlderValue() {
+        var followed = 0, conflicts = 0
+        for seed in Seeds.chosen(1...count) {
+            var regions = SimulatedValues(seed: seed)
+            if let problem = regions.run() { Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)") }
+            followed += regions.followed
+            conflicts += regions.conflicts
+        }
+        #expect(followed > 0 && conflicts > 0)
+    }
+
+    @Test func nothingStaysOutdated() {
+        var writes = 0, outdated = 0
+        for seed in Seeds.chosen(1...count) {
+            var region = SimulatedRegion(seed: seed)
+            if let problem = region.run() { Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)") }
+            writes += region.writes
+            outdated += region.outdated
+        }
+        // It would also pass if nothing ever had to be told.
+        #expect(writes > 0 && outdated > 0)
+    }
+}

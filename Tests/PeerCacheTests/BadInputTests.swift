@@ -1,0 +1,290 @@
+import PeerCacheCore
+import Logging
+import NIOCore
+import PeerCacheTesting
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// What users get wrong gets a clear error, and nothing is lost.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct BadInputTests {
+    @Test func keysHaveABound() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: String.self, value: String.self) }
+            let longest = String(repeating: "k", count: 1024)
+            try await caches[0].set(longest, "v")
+            try await caches[1].expect(longest, "v")
+            let error = try await expectError(.keyTooLong) { try await caches[0].set(longest + "k", "v") }
+            #expect(error?.message.contains("1025 bytes") == true)
+            try await expectError(.keyTooLong) { _ = try await caches[1].get(longest + "k") }
+            try await expectError(.keyTooLong) { _ = try await caches[1].getMany([longest + "k"]) }
+            try await expectError(.keyTooLong) { try await caches[1].remove(longest + "k") }
+        }
+    }
+
+    /// It said twice that there were too many, and not what to do.
+    @Test func oneCacheTooManySaysWhatToDo() async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        for number in 0..<4096 { _ = peer.cache("tenant \(number)", key: Int.self, value: String.self) }
+        let cache = peer.cache("one more", key: Int.self, value: String.self)
+        let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
+        let text = error.map { "\($0)" } ?? ""
+        #expect(text.contains("put the tenant into the key"))
+        #expect(text.split(separator: "4096", omittingEmptySubsequences: false).count == 2, "the limit once: \(text)")
+    }
+
+    @Test func aPortInUseIsNamedWithTheSystemsError() async throws {
+        try await withCluster(of: 1) { peers in
+            let address = try #require(peers[0].address)
+            let port = try #require(Int(address.split(separator: ":").last ?? ""))
+            let second = try CachePeer(configuration: testConfiguration { $0.bind.port = port })
+            let error = try await expectError(.addressUnavailable) { try await second.run() }
+            #expect(error?.message.contains(address) == true)
+            #expect("\(error.map { "\($0)" } ?? "")".contains("ddress already in use"))
+        }
+    }
+
+    @Test func anotherSecretOrClusterIsRefusedAndGoesOnAlone() async throws {
+        try await withCluster(of: 2) { peers in
+            let address = try #require(peers[0].address)
+            let wrongSecret = testConfiguration(seeds: [address]) { $0.security = .sharedSecret("not the secret of the others") }
+            let wrongCluster = testConfiguration(seeds: [address], cluster: "another")
+            let wrongHashKey = testConfiguration(seeds: [address]) { $0.hashKey = [UInt8](repeating: 7, count: 16) }
+            let insecure = testConfiguration(seeds: [address]) { $0.security = .insecure }
+            for (wrong, advice) in [
+                (wrongSecret, "compare `security`"), (wrongCluster, "compare `cluster`"), (wrongHashKey, "compare `hashKey`"),
+                (insecure, "compare `security`"),
+            ] {
+                let log = RecordedLog()
+                var configuration = wrong
+                configuration.logger = log.logger
+                try await runAlone(configuration) { stranger in
+                    try await eventually("the refusal is logged") { log.lines.contains { $0.contains(advice) } }
+                    let cache = stranger.cache("c", key: Int.self, value: String.self) { "row \($0)" }
+                    try await cache.expect(1, "row 1")
+                    #expect(stranger.snapshot().memberCount == 1)
+                    #expect(log.lines.filter { $0.contains(advice) }.count == 1)  // not once per attempt
+                    let reasons = stranger.readiness.reasons.joined()
+                    #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
+                    #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
+                    stranger.warnIfAlone()
+                    #expect(log.lines.contains { $0.contains("warning no other peer was found") && $0.contains(address) })
+                }
+            }
+            #expect(peers.allSatisfy { $0.snapshot().memberCount == 2 })
+        }
+    }
+
+    @Test(.realTime) func aNameThatDoesNotExistIsLogged() async throws {
+        let log = RecordedLog()
+        let configuration = testConfiguration {
+            $0.discovery = .dns("no.such.host.invalid", port: 7600)
+            $0.logger = log.logger
+        }
+        try await runAlone(configuration) { peer in
+            try await eventually("the failure is logged") { log.lines.contains { $0.contains("`discovery` found no addresses") } }
+            peer.warnIfAlone()
+            #expect(log.lines.contains { $0.contains("warning no other peer was found") && $0.contains("no.such.host.invalid") })
+        }
+    }
+
+    /// Its name servers may not know it yet, nor others: for 40 seconds. If each operation waited for that, this would take minutes.
+    @Test(.realTime) func operationsWaitOnceForOthersThatMayBeMissing() async throws {
+        let configuration = testConfiguration {
+            $0.discovery = .dns("no.such.host.invalid", port: 7600)
+            $0.requestTimeout = .seconds(1)
+        }
+        try await runAlone(configuration) { peer in
+            let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
+            for id in 0..<200 {
+                let value = try await cache.get(id)
+                #expect(value == "row \(id)")
+            }
+            #expect(!peer.readiness.isReady)
+        }
+    }
+
+    @Test func theSameNameWithOtherTypesIsIncompatible() async throws {
+        try await withCluster(of: 2) { peers in
+            let texts = peers[0].cache("c", key: Int.self, value: String.self)
+            let here = peers[0].cache("c", key: Int.self, value: Int.self)
+            let there = peers[1].cache("c", key: Int.self, value: Int.self)
+            for id in 0..<50 { try? await texts.set(id, "text") }
+            try await expectError(.incompatibleCache) { _ = try await here.get(1) }
+            var refused = 0
+            for id in 0..<50 {
+                do { #expect(try await value(there, id) == nil) } catch let error as PeerCacheError {
+                    #expect(error.code == .incompatibleCache)
+                    refused += 1
+                }
+                #expect(there.peek(id) == nil)
+            }
+            #expect(refused > 0)
+        }
+    }
+
+    private func value(_ cache: Cache<Int, Int>, _ id: Int) async throws -> Int? { try await cache.get(id) }
+
+    @Test func aStoredValueThatCannotBeDecodedIsLoadedAgain() async throws {
+        struct Broken: Error {}
+        let isBroken = Lock(true)
+        let loads = Lock(0)
+        let codec = ValueCodec<String>(
+            name: "fragile", encode: { ByteBuffer(string: $0) },
+            decode: { buffer in
+                if isBroken.withLock({ $0 }) && buffer.readableBytes == 3 { throw Broken() }
+                return String(buffer: buffer)
+            })
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { peer in
+                peer.cache("c", key: Int.self, value: String.self, codec: codec, options: .init(nearFor: .zero)) { id in
+                    loads.withLock { $0 += 1 }
+                    return "loaded \(id)"
+                }
+            }
+            for id in 0..<20 { try await caches[0].set(id, "bad") }
+            for id in 0..<20 { try await caches[id % 2].expect(id, "loaded \(id)") }
+            for id in 0..<20 { try await caches[(id + 1) % 2].expect(id, "loaded \(id)") }
+            #expect(loads.withLock { $0 } == 20)
+        }
+    }
+
+    @Test func aLoadersErrorReachesEverybodyAndIsNotRepeated() async throws {
+        struct NoDatabase: Error {}
+        let loads = Lock(0)
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { peer in
+                peer.cache("c", key: Int.self, value: String.self) { (_: Int) -> String? in
+                    loads.withLock { $0 += 1 }
+                    throw NoDatabase()
+                }
+            }
+            var local = 0, remote = 0
+            for id in 0..<20 {
+                do {
+                    _ = try await caches[0].get(id)
+                    Issue.record("no error")
+                } catch is NoDatabase { local += 1 } catch let error as PeerCacheError {
+                    #expect(error.code == .loadFailed && error.message.contains("NoDatabase"))
+                    remote += 1
+                }
+            }
+            #expect(local > 0 && remote > 0)
+            #expect(loads.withLock { $0 } == 20)
+        }
+    }
+
+    /// The loader's own, as of a query that was cancelled. It is no time that was up, and the caller has not been cancelled.
+    @Test func aLoadersCancellationIsAnErrorLikeOthers() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) { (_: Int) -> String? in throw CancellationError() } }
+            var local = 0, remote = 0
+            for id in 0..<20 {
+                do {
+                    _ = try await caches[0].get(id)
+                    Issue.record("no error")
+                } catch is CancellationError { local += 1 } catch let error as PeerCacheError {
+                    #expect(error.code == .loadFailed && error.message.contains("CancellationError"))
+                    remote += 1
+                }
+            }
+            #expect(local > 0 && remote > 0)
+        }
+    }
+
+    @Test(arguments: [1 << 20, 8 << 20]) func aLoadedValueThatIsTooLargeIsLogged(valueBytesMax: Int) async throws {
+        let log = RecordedLog(), size = 3 << 20
+        let configuration = testConfiguration {
+            $0.limits.valueBytesMax = valueBytesMax
+            $0.logger = log.logger
+        }
+        // With 16 MB an eighth of the store is 1.5 MB.
+        let advice = valueBytesMax < 1_500_000 ? "raise `limits.valueBytesMax`" : "raise `memory`"
+        try await runAlone(configuration) { peer in
+            let cache = peer.cache("pages", key: Int.self, value: [UInt8].self) { _ in [UInt8](repeating: 7, count: size) }
+            for _ in 0..<3 { #expect(try await cache.get(1)?.count == size) }
+            #expect(log.lines.filter { $0.contains("warning") && $0.contains("pages") && $0.contains(advice) }.count == 1)
+            #expect(cache.core.counters.value(.valuesTooLarge) == 3)
+            let error = try await expectError(.valueTooLarge) { try await cache.set(1, [UInt8](repeating: 7, count: size)) }
+            #expect(error?.message.contains(advice) == true)
+        }
+    }
+
+    /// The value that the source has now cannot be stored. The older one must not be read as if it were current.
+    @Test(arguments: [nil, .zero, .milliseconds(20)] as [Duration?]) func whatHasGrownTooLongReplacesWhatWasHeld(
+        softTimeout: Duration?
+    ) async throws {
+        let clock = ManualClock(), size = Lock(10)
+        let peer = try CachePeer.alone(clock: clock) { $0.limits.valueBytesMax = 1_000 }
+        let options = CacheOptions(ttl: .seconds(60), nearFor: .zero, staleFor: .seconds(86_400), softTimeout: softTimeout)
+        let cache = peer.cache("reports", key: Int.self, value: [UInt8].self, options: options) { _ in
+            [UInt8](repeating: 7, count: size.withLock(\.self))
+        }
+        #expect(try await cache.get(1)?.count == 10)
+        size.withLock { $0 = 2_000 }
+        clock.advance(by: .seconds(61))
+        try await eventually("the older one has gone") { try await cache.get(1)?.count == 2_000 }
+        for _ in 0..<3 {
+            clock.advance(by: .seconds(3_600))
+            #expect(try await cache.get(1)?.count == 2_000)
+        }
+    }
+
+    @Test func aSetThatIsTooLongRemovesWhatItWouldReplace() async throws {
+        let long = String(repeating: "x", count: 2_000)
+        try await withCluster(of: 2, configure: { $0.limits.valueBytesMax = 1_000 }) { peers in
+            let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self) }
+            for key in 0..<6 {
+                try await caches[0].set(key, "old")
+                try await expectError(.valueTooLarge) { try await caches[key % 2].set(key, long) }
+                for cache in caches { try await eventually("it has gone") { try await cache.get(key) == nil } }
+                // An update that fails has changed nothing.
+                try await caches[0].set(key, "old")
+                try await expectError(.valueTooLarge) { try await caches[key % 2].update(key) { $0 = long } }
+                try await caches[key % 2].expect(key, "old")
+            }
+            let bytes = ByteCache(peers[0], "texts")
+            try await expectError(.valueTooLarge) { try await bytes.set(1.keyBytes, ByteBuffer(string: long), ttl: nil) }
+            #expect(try await bytes.get(1.keyBytes) == nil)
+            // What has a higher version is newer than the value that was refused.
+            let rows = peers[0].cache("rows", key: Int.self, value: String.self, codec: .utf8.versioned { UInt64($0.prefix(1)) ?? 0 })
+            for (version, isLeft) in [(4, true), (6, false)] {
+                try await rows.set(1, "5")
+                try await expectError(.valueTooLarge) { try await rows.set(1, "\(version)\(long)") }
+                try await rows.expect(1, isLeft ? "5" : nil)
+            }
+        }
+    }
+
+    /// Swift holds both names for equal, and other peers do not.
+    @Test func cachesWhoseNamesLookAlikeAreNotMixedUp() async throws {
+        let peer = try CachePeer.alone()
+        try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self).set(1, 1)
+        try await expectError(.incompatibleCache) { _ = try await peer.cache("cafe\u{301}", key: Int.self, value: Int.self).get(1) }
+        try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self).expect(1, 1)
+    }
+
+    @Test func aForgottenRunFailsWithACode() async throws {
+        let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(20) })
+        let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
+        try await expectError(.notRunning) { _ = try await cache.get(1) }
+        #expect(cache.peek(1) == nil)
+    }
+
+    @Test func ttlsOfAnyLengthAreTaken() async throws {
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let ttls: [Duration] = [.zero, .seconds(-5), .seconds(Int64.min), .nanoseconds(1)]
+            for (id, ttl) in ttls.enumerated() {
+                try await caches[0].set(id, "old")
+                try await caches[id % 2].set(id, "new", ttl: ttl)
+                for cache in caches { try await cache.expect(id, nil) }
+            }
+            try await caches[1].set(9, "long", ttl: .seconds(Int64.max))
+            for cache in caches { try await cache.expect(9, "long") }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import PeerCacheTransport
+@testable import PeerCache
+@testable import PeerCacheEngine
+import Testing
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ByteCacheTests {
+    private func key(_ id: Int) -> [UInt8] { Array("key \(id)".utf8) }
+
+    /// The owner may be healthy, and a transaction may have written the key.
+    @Test func snapshotIsInvalidIfTheConnectionClosesDuringValidation() async throws {
+        try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
+            _ = peer.cache("c", key: String.self, value: String.self)
+            let closes = Lock(false)
+            let answer: ScriptedPeer.Answer = { request, connection in
+                guard request.kind == .validate, closes.withLock({ $0 }) else { return false }
+                connection.close(.idle)
+                return true
+            }
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: answer) { owner, _ in
+                let cache = ByteCache(peer, "c")
+                try await eventually("the owner validates the key") {
+                    await cache.areUnchanged([key(1)], since: cache.now) && owner.count(of: .validate) > 0
+                }
+                closes.withLock { $0 = true }
+                #expect(await !cache.areUnchanged([key(1)], since: cache.now))
+            }
+        }
+    }
+
+    @Test func bytesAreWhatTheTypedCacheOfTheNameHas() async throws {
+        try await withCluster(of: 3) { peers in
+            let texts = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600)))
+            let plain = peers.map { ByteCache($0, "c") }
+            #expect(plain[0].core === texts.core)
+            for id in 0..<100 {
+                try await texts.set("key \(id)", "text \(id)")
+                for cache in plain {
+                    let held = try #require(try await cache.get(key(id)))
+                    #expect(String(buffer: held.value) == "text \(id)")
+                    #expect(try #require(held.ttl) > .seconds(300))
+                }
+                // Without an end, although the cache's values have one.
+                try await plain[2].set(key(id), ByteBuffer(string: "new \(id)"), ttl: nil)
+                let new = try #require(try await plain[1].get(key(id)))
+                #expect(new.value == ByteBuffer(string: "new \(id)") && new.ttl == nil)
+                try await eventually("near copies hear of it") { try await texts.get("key \(id)") == "new \(id)" }
+            }
+            let many = try await plain[2].getMany([key(7), key(100), key(3), key(7)])
+            #expect(many.map { $0.map { String(buffer: $0) } } == ["new 7", nil, "new 3", "new 7"])
+            try await plain[0].remove(key(7))
+            #expect(try await plain[1].get(key(7)) == nil)
+            try await plain[0].removeAll()
+            #expect(try await plain[1].getMany((0..<100).map(key)).allSatisfy { $0 == nil })
+        }
+    }
+
+    @Test func whoRegistersLaterGivesTypesOptionsAndLoader() async throws {
+        try await withCluster(of: 1) { peers in
+            let plain = ByteCache(peers[0], "c")
+            try await plain.set(key(1), ByteBuffer(string: "held"), ttl: nil)
+            let typed = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(60))) { "loaded for \($0)" }
+            #expect(plain.core === typed.core)
+            #expect(peers[0].engine.caches.all.count == 1)
+            try await typed.expect("key 1", "held")
+            #expect(try #require(try await plain.get(key(2))).value == ByteBuffer(string: "loaded for key 2"))
+            let other = peers[0].cache("c", key: Int.self, value: String.self)
+            try await expectError(.incompatibleCache) { _ = try await other.get(1) }
+        }
+    }
+
+    @Test func limitsAndVersionsAreRefused() async throws {
+        try await withCluster(of: 2) { peers in
+            let versioned = ValueCodec<String>.utf8.versioned { _ in 1 }
+            _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned)
+            for cache in peers.map({ ByteCache($0, "v", options: .init(copies: 1)) }) {
+                // The first peer knows it; the second hears it from the keys' owner.
+                let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.core.hash($0)) }
+                let key = try #require(owned)
+                try await expectError(.incompatibleCache) { _ = try await cache.get(key) }
+                try await expectError(.incompatibleCache) { try await cache.set(key, ByteBuffer(string: "x"), ttl: nil) }
+            }
+            let cache = ByteCache(peers[0], "c")
+            try await expectError(.keyTooLong) { try await cache.set([UInt8](repeating: 0, count: 1025), ByteBuffer(), ttl: nil) }
+            let long = ByteBuffer(repeating: 0, count: 8 << 20)
+            try await expectError(.valueTooLarge) { try await cache.set([], long, ttl: nil) }
+        }
+    }
+}

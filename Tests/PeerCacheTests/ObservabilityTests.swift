@@ -1,0 +1,168 @@
+import Foundation
+import Logging
+import MetricsTestKit
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+@Suite(.simulated, .timeLimit(.minutes(2))) struct ObservabilityTests {
+    @Test func everyReadIsCountedOnceWhereItWasServed() async throws {
+        let metrics = TestMetrics()
+        try await withCluster(of: 2, configure: { $0.metricsFactory = metrics }) { peers in
+            let caches = peers.map { peer in
+                peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .seconds(3600))) { $0 < 100 ? "row \($0)" : nil }
+            }
+            for cache in caches {
+                for id in 0..<110 { _ = try await cache.get(id) }
+                for id in 0..<50 { _ = try await cache.get(id) }
+            }
+            let counters = peers.compactMap { $0.snapshot().caches["c"] }
+            for counter in counters {
+                #expect(counter.nearHits + counter.ownHits + counter.peerHits + counter.misses == 160)
+                #expect(counter.nearHits > 0 && counter.loadErrors == 0)
+            }
+            #expect(counters.reduce(0) { $0 + $1.loads } == 120, "100 rows once, and ten that do not exist from each peer")
+            // What the snapshot says reaches swift-metrics within a second or two.
+            let nearHits = counters.reduce(0) { $0 + $1.nearHits }
+            let labels = [("cluster", "test"), ("cache", "c"), ("served", "near")]
+            let reported = try metrics.expectCounter("peercache_hits_total", labels)
+            try await eventually("the counters are reported") { reported.totalValue == Int64(nearHits) }
+            #expect(try metrics.expectTimer("peercache_load_duration", [("cluster", "test"), ("cache", "c")]).values.count == 120)
+            #expect(try metrics.expectRecorder("peercache_members", [("cluster", "test")]).lastValue == 2)
+        }
+    }
+
+    @Test func whereNobodyHoldsSlotsNobodyIsReady() async throws {
+        try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
+            try await eventually("it says so") { peer.readiness.reasons == ["no peer holds slots: all have weight 0 or are leaving"] }
+        }
+    }
+
+    @Test func explainTellsOwnerStampAndWhereTheLastReadWasServed() async throws {
+        try await withCluster(of: 3) { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(60), nearFor: .zero)) }
+            for id in 0..<30 {
+                let before = try await caches[0].explain(id)
+                #expect(!before.isHeld && before.stamp == nil && before.replicas.count == 2 && before.lastRead == nil)
+                try await caches[0].set(id, "v")
+                try await caches[0].expect(id, "v")
+                let after = try await caches[0].explain(id)
+                #expect(after.isHeld && after.stamp != nil && after.owner == after.replicas.first)
+                #expect(after.lastRead == (after.isOwnedHere ? .own : .peer))
+                let left = try #require(after.ttlLeftMilliseconds)
+                #expect(left > 0 && left <= 60_000)
+                #expect(peers.map(\.id).contains(after.owner ?? ""))
+                let elsewhere = try await caches[1].explain(id)
+                #expect(elsewhere.owner == after.owner && elsewhere.stamp == after.stamp)
+            }
+        }
+    }
+
+    @Test func explainDoesNotTakeNearHitsForLoads() async throws {
+        try await withCluster(of: 1) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self) { "row \($0)" }
+            try await cache.expect(2, "row 2")
+            try await cache.expect(2, "row 2")
+            let found = try await cache.explain(2)
+            #expect(found.hasNearCopy && found.lastRead == .loaded)
+            #expect(found.description.contains("near copy here, last read past near copies: loaded"))
+        }
+    }
+
+    @Test func explainAsksTheOtherHoldersWhenTheOwnerIsSilent() async throws {
+        try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(50) }) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self)
+            for id in 0..<30 { try await cache.set(id, "v") }
+            try await ScriptedPeer.join(peers[0], weight: 1) { silent, _ in
+                try await eventually("the silent one owns keys") {
+                    peers[0].snapshot().members.contains { $0.id == silent.id.description && $0.ownedSlots > 0 }
+                }
+                var isSilent = 0
+                for id in 0..<30 {
+                    let found = try await cache.explain(id)
+                    #expect(found.isHeld && found.answeredBy == peers[0].id)
+                    if !found.isOwnedHere, found.description.contains("does not answer") { isSilent += 1 }
+                }
+                #expect(isSilent > 0)
+            }
+        }
+    }
+
+    @Test func aCacheThatOthersHaveWithOtherTypesIsLoggedThereOnce() async throws {
+        let log = RecordedLog()
+        try await withCluster(of: 2, configure: { $0.logger = log.logger }) { peers in
+            _ = peers[1].cache("other", key: Int.self, value: Int.self)
+            let other = peers[0].cache("other", key: Int.self, value: String.self)
+            for id in 0..<30 { try? await other.set(id, "text") }
+            let warnings = log.lines.filter { $0.hasPrefix("warning another peer uses") }
+            #expect(warnings.count == 1, "\(warnings)")
+            // Which cache, and who uses it.
+            let parts = ["other types", "cache\": other", peers[0].id, try #require(peers[0].address)]
+            #expect(parts.allSatisfy { warnings.first?.contains($0) == true }, "\(warnings)")
+        }
+    }
+
+    /// Peers tell of their fast caches before they ask, and not of strict ones.
+    @Test func aCacheThatNobodyToldOfIsLoggedOnce() async throws {
+        let log = RecordedLog()
+        try await runAlone(testConfiguration { $0.logger = log.logger }) { peer in
+            try await ScriptedPeer.join(peer, weight: 0) { other, connection in
+                let name = Array("new".utf8), key = Array("k".utf8)
+                for id in 1..<10 as Range<UInt64> {
+                    connection.post { _, frames in
+                        name.withUnsafeBytes { name in
+                            key.withUnsafeBytes { key in
+                                var request = WireRequest(kind: .get, cache: name)
+                                (request.id, request.key) = (id, key)
+                                frames.append(request)
+                            }
+                        }
+                    }
+                }
+                func warnings() -> [String] { log.lines.filter { $0.hasPrefix("warning another peer uses") } }
+                try await eventually("it is logged") { !warnings().isEmpty }
+                #expect(warnings().count == 1, "\(warnings())")
+                #expect(["not registered here", "cache\": new", other.id.description].allSatisfy { warnings()[0].contains($0) })
+            }
+        }
+    }
+
+    @Test func whoMayBeCutOffSaysFromWhom() {
+        let log = RecordedLog(), me = PeerID(high: 0, low: 1), now = ClusterClock.wallMilliseconds
+        func member(_ number: UInt16, _ status: MemberStatus, secondsAgo: UInt64 = 0) -> Member {
+            let record = MemberRecord(id: PeerID(high: 0, low: UInt64(number)), address: PeerAddress(host: "10.0.0.\(number)", port: 7600))
+            return Member(record, status: status, since: secondsAgo == 0 ? 0 : (now - secondsAgo * 1000) << 16)
+        }
+        var former = member(6, .dead, secondsAgo: 20)
+        former.record.address = member(1, .alive).record.address
+        let members = [
+            member(1, .alive), member(2, .suspect), member(3, .dead, secondsAgo: 30), member(4, .dead, secondsAgo: 3600), member(5, .left),
+            former,
+        ]
+        MembershipLog.write(.isolated, { MembershipView(me: me, members: members, version: 1, digest: 0) }, ClusterClock(), to: log.logger)
+        #expect(log.lines.count == 1)
+        #expect(log.lines[0].contains("10.0.0.2:7600 suspect, 10.0.0.3:7600 dead for 3"), "\(log.lines)")
+        #expect(!log.lines[0].contains("10.0.0.4") && !log.lines[0].contains("10.0.0.5"))
+        #expect(!log.lines[0].contains("10.0.0.1"), "it was started anew")
+    }
+
+    @Test func membersThatComeAndGoAreLoggedAtInfoAndSecretsNever() async throws {
+        let log = RecordedLog()
+        try await withCluster(of: 1, configure: { $0.logger = log.logger }) { peers in
+            let seed = try #require(peers[0].address)
+            try await runAlone(testConfiguration(seeds: [seed])) { other in
+                try await eventually("joined") { log.lines.contains { $0.contains("peer joined") } }
+                // A peer announces its departure only to the members that it knows.
+                try await eventually("the other peer has joined") { other.snapshot().memberCount == 2 && other.readiness.isReady }
+            }
+            try await eventually("left") { log.lines.contains { $0.contains("peer left") || $0.contains("peer is leaving") } }
+            #expect(!log.lines.contains { $0.contains("a secret of the tests") })
+        }
+    }
+}

@@ -1,0 +1,163 @@
+import PeerCacheCore
+import PeerCacheProtocol
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Caches that only some peers have registered: the others keep and serve their values all the same.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct HostingTests {
+    private final class Rows: Sendable {
+        private let count = Lock(0)
+        var loads: Int { count.withLock { $0 } }
+
+        func row(_ id: Int) -> String? {
+            count.withLock { $0 += 1 }
+            return id < 0 ? nil : "row \(id)"
+        }
+    }
+
+    private func cache(_ peer: CachePeer, _ options: CacheOptions = .init(nearFor: .zero), _ rows: Rows? = nil) -> Cache<Int, String> {
+        guard let rows else { return peer.cache("c", key: Int.self, value: String.self, options: options) }
+        return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0) }
+    }
+
+    @Test func othersKeepWhatOneWrites() async throws {
+        try await withCluster(of: 3) { peers in
+            let first = cache(peers[0], .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            for key in 0..<90 { try await first.set(key, "v\(key)", tags: ["t"]) }
+            for key in 0..<90 { try await first.expect(key, "v\(key)") }
+            let held = peers.map { $0.snapshot().caches["c"]?.entries ?? 0 }
+            #expect(held.allSatisfy { $0 > 0 }, "\(held)")
+            for key in 0..<30 { try await first.remove(key) }
+            for key in 30..<40 { try await first.update(key) { $0? += "!" } }
+            let found = try await first.getMany(0..<90)
+            #expect(found.count == 60 && found[35] == "v35!" && found[80] == "v80")
+            // Whoever registers it later finds the same values.
+            let second = cache(peers[1])
+            for key in 0..<90 { try await second.expect(key, found[key]) }
+            try await second.removeAll(tagged: "t")
+            for key in 40..<90 { try await first.expect(key, nil) }
+        }
+    }
+
+    /// The owner has no loader, so the caller loads, once, and the owner keeps the result.
+    @Test func whatACallerLoadsIsStored() async throws {
+        let rows = Rows()
+        try await withCluster(of: 3) { peers in
+            let first = cache(peers[0], .init(nearFor: .zero), rows)
+            for _ in 0..<3 { for key in 0..<60 { try await first.expect(key, "row \(key)") } }
+            #expect(rows.loads == 60)
+            for _ in 0..<2 { #expect(try await first.getMany(60..<200).count == 140) }
+            #expect(rows.loads == 200)
+            // At once, by several callers.
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for task in 0..<200 { group.addTask { try await first.expect(1_000 + task % 10, "row \(1_000 + task % 10)") } }
+                try await group.waitForAll()
+            }
+            #expect(rows.loads == 210)
+            try await first.expect(-1, nil)
+            let second = cache(peers[1], .init(nearFor: .zero), rows)
+            for key in 0..<200 { try await second.expect(key, "row \(key)") }
+            #expect(rows.loads == 211)
+        }
+    }
+
+    @Test func aFailingLoaderOfTheCallerSaysSo() async throws {
+        struct Down: Error {}
+        try await withCluster(of: 2) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in throw Down() }
+            for key in 0..<10 { await #expect(throws: Down.self) { try await cache.get(key) } }
+            for key in 0..<10 { try await cache.set(key, "v") }
+            for key in 0..<10 { try await cache.expect(key, "v") }
+        }
+    }
+
+    /// A node that joins, and one that leaves, have registered nothing.
+    @Test func valuesMoveAmongPeersThatHaveNotRegisteredTheCache() async throws {
+        try await withCluster(of: 1) { peers in
+            let first = cache(peers[0], .init(copies: 1, nearFor: .zero))
+            for key in 0..<200 { try await first.set(key, "v\(key)") }
+            for _ in 0..<2 {
+                let node = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
+                try await gracefully(node) {
+                    try await eventually("two members, all settled", seconds: 50) {
+                        (peers + [node]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 }
+                    }
+                    for key in 0..<200 { try await first.expect(key, "v\(key)") }
+                    #expect(node.snapshot().caches["c"]?.entries ?? 0 > 0)
+                }
+                for key in 0..<200 { try await first.expect(key, "v\(key)") }
+            }
+        }
+    }
+
+    /// Observers are connected to few peers: those tell the others.
+    @Test func whatAnObserverBringsIsKeptByAll() async throws {
+        try await withCluster(of: 3) { peers in
+            let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
+            let own = cache(observer, .init(copies: 3, ackedBy: 2, nearFor: .zero))
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                defer { group.cancelAll() }
+                group.addTask { try await observer.run() }
+                for key in 0..<30 { try await own.set(key, "v\(key)") }
+                for key in 0..<30 { try await own.expect(key, "v\(key)") }
+            }
+            try await eventually("all have copies") { peers.allSatisfy { $0.snapshot().caches["c"]?.entries == 30 } }
+        }
+    }
+
+    /// A deploy that changes the types: the peers that only host the cache go with the newer ones.
+    @Test func otherTypesReplaceThoseOfBefore() async throws {
+        try await withCluster(of: 1) { peers in
+            for _ in 0..<2 {
+                for isNew in [false, true] {
+                    let app = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
+                    let texts = isNew ? nil : app.cache("c", key: Int.self, value: String.self)
+                    let numbers = isNew ? app.cache("c", key: Int.self, value: Int.self) : nil
+                    try await gracefully(app) {
+                        for key in 0..<20 {
+                            try await texts?.set(key, "v")
+                            try await numbers?.set(key, key)
+                        }
+                        for key in 0..<20 {
+                            try await texts?.expect(key, "v")
+                            try await numbers?.expect(key, key)
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    @Test func whatIsToldWronglyIsRefused() async throws {
+        try await runAlone(testConfiguration()) { peer in
+            let wrong = [
+                WireCache(
+                    name: [], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
+                    isRelayed: false),
+                WireCache(
+                    name: [0xFF], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
+                    isRelayed: false),
+                WireCache(
+                    name: [65], type: 1, copies: 9, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
+                    isRelayed: false),
+                WireCache(
+                    name: [66], type: 1, copies: 2, ackedBy: 3, nearMilliseconds: 0, staleMilliseconds: .max, isVersioned: false,
+                    isRelayed: false),
+            ]
+            let hosting = try #require(peer.engine.plugins.all.first as? CacheHosting)
+            for cache in wrong { #expect(hosting.host(cache) == nil) }
+            #expect(peer.engine.caches.all.isEmpty)
+            let right = WireCache(
+                name: [67], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: .max, staleMilliseconds: 0, isVersioned: true,
+                isRelayed: false)
+            #expect(hosting.host(right) != nil)
+            #expect(hosting.host(right) == nil, "it is known")
+            #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.problem == nil)
+        }
+    }
+}

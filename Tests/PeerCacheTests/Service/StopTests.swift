@@ -1,0 +1,187 @@
+import Logging
+import PeerCacheCore
+import PeerCacheMembership
+import PeerCacheProtocol
+import ServiceLifecycle
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// The end of a peer ends what waits for it.
+@Suite(.simulated, .timeLimit(.minutes(1))) struct StopTests {
+    /// After the stop nobody watches deadlines any more, so waiters of a loader that is deaf to cancellation must be told at the stop.
+    @Test func waitersOfADeafLoaderAreTold() async throws {
+        let stuck = Lock<CheckedContinuation<Void, Never>?>(nil)
+        let peer = try CachePeer(configuration: testConfiguration())
+        let cache = peer.cache("stuck", key: Int.self, value: String.self) { id in
+            await withCheckedContinuation { continuation in stuck.withLock { $0 = continuation } }
+            return "row \(id)"
+        }
+        let run = Task { try await peer.run() }
+        let first = Task { try await cache.get(1) }
+        try await eventually("the loader runs") { stuck.withLock { $0 != nil } }
+        run.cancel()
+        try await run.value
+        try await expectError(.shuttingDown) { _ = try await first.value }
+        // Nor does anybody join it now.
+        try await expectError(.shuttingDown) { _ = try await cache.get(1) }
+        stuck.withLock { $0?.resume() }
+    }
+
+    /// Nobody tells a stopped peer what was written since.
+    @Test func aStoppedPeerHasNoValues() async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        let near = peer.cache("near", key: Int.self, value: String.self, options: .init(nearFor: .seconds(3600)))
+        let own = peer.cache("own", key: Int.self, value: String.self, options: .init(nearFor: .zero))
+        let run = Task { try await peer.run() }
+        for cache in [near, own] {
+            try await cache.set(1, "v")
+            #expect(cache.peek(1) == "v")
+        }
+        run.cancel()
+        try await run.value
+        for cache in [near, own] {
+            #expect(cache.peek(1) == nil)
+            try await expectError(.shuttingDown) { _ = try await cache.get(1) }
+            try await expectError(.shuttingDown) { _ = try await cache.getMany([1]) }
+        }
+    }
+
+    /// Whether the owner has the write nobody will know; nobody waits for that until the request timeout.
+    @Test func writesUnderWayEndWithThePeer() async throws {
+        let peer = try CachePeer(
+            configuration: testConfiguration {
+                $0.requestTimeout = .seconds(60)
+                ($0.identity.weight, $0.leaveGrace, $0.handOverTimeout) = (0, .zero, .zero)
+            })
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
+        let run = Task { try await peer.run() }
+        defer { run.cancel() }
+        try await eventually("it listens") { peer.address != nil }
+        try await ScriptedPeer.join(peer, weight: 1, script: { _ in nil }) { owner, _ in
+            let write = Task { try await cache.set(1, "v") }
+            try await eventually("it has the write") { owner.count(of: .set) == 1 }
+            run.cancel()
+            try await run.value
+            try await expectError(.indeterminate) { try await write.value }
+            try await expectError(.shuttingDown) { try await cache.set(2, "v") }
+        }
+    }
+
+    /// What the owner holds is not known then: it was a miss, for caches without a loader.
+    @Test func readsUnderWayEndWithThePeer() async throws {
+        let peer = try CachePeer(
+            configuration: testConfiguration { ($0.identity.weight, $0.leaveGrace, $0.handOverTimeout) = (0, .zero, .zero) })
+        let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
+        let run = Task { try await peer.run() }
+        defer { run.cancel() }
+        try await eventually("it listens") { peer.address != nil }
+        try await ScriptedPeer.join(peer, weight: 1, script: { _ in nil }) { owner, _ in
+            let read = Task { try await cache.get(1) }
+            try await eventually("it is asked") { owner.count(of: .get) == 1 }
+            run.cancel()
+            try await run.value
+            try await expectError(.shuttingDown) { _ = try await read.value }
+        }
+    }
+
+    /// Who leaves has nothing to wait for when all others leave, too: the whole cluster stops, and `handOverTimeout` would be in vain.
+    @Test(arguments: [2, 3]) func aClusterThatStopsAsAWholeDoesNotWaitForSuccessors(count: Int) async throws {
+        func configuration(_ seeds: [String]) -> CachePeerConfiguration {
+            testConfiguration(seeds: seeds) { $0.handOverTimeout = .seconds(600) }
+        }
+        try await withThrowingTaskGroup(of: Void.self) { tasks in
+            var peers: [CachePeer] = [], groups: [ServiceGroup] = []
+            for _ in 0..<count {
+                let peer = try CachePeer(configuration: configuration(peers.compactMap(\.address)))
+                let group = ServiceGroup(services: [peer], logger: testConfiguration().logger)
+                tasks.addTask { try await group.run() }
+                try await eventually("it listens") { peer.address != nil }
+                peers.append(peer)
+                groups.append(group)
+            }
+            try await eventually("all know all") { peers.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady } }
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            for key in 0..<100 { try await caches[0].set(key, "value") }
+            for group in groups { await group.triggerGracefulShutdown() }
+            // Within the suite's minute.
+            try await tasks.waitForAll()
+        }
+    }
+
+    /// For programs without a `ServiceGroup`: also when whoever calls it has no time, and when two do.
+    @Test(arguments: [false, true]) func stoppingHandsOver(isCancelled: Bool) async throws {
+        try await withThird { peers, third, caches, run in
+            let stops = (0..<2).map { _ in Task { await third.stop() } }
+            if isCancelled { for stop in stops { stop.cancel() } }
+            for stop in stops { await stop.value }
+            try await expectError(.shuttingDown) { _ = try await caches[2].get(1) }
+            try await eventually("two members") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
+            for key in 0..<300 { try await caches[key % 2].expect(key, "value") }
+            try await run.value
+            await third.stop()
+        }
+    }
+
+    /// It said the same as after a hand-over.
+    @Test func aCancelledPeerSaysWhatIsLost() async throws {
+        let log = RecordedLog()
+        try await withThird(logger: log.logger) { peers, third, _, run in
+            let count = third.snapshot().caches["c"]?.entries ?? 0
+            #expect(count > 0)
+            run.cancel()
+            try await run.value
+            let line = log.lines.first { $0.hasPrefix("warning cache peer has left") }
+            #expect(line?.contains(" \(count) values") == true && line?.contains("stop()") == true, "\(log.lines)")
+        }
+    }
+
+    /// Three peers and 300 values, each of which one of them holds.
+    private func withThird(
+        logger: Logger? = nil, _ body: ([CachePeer], CachePeer, [Cache<Int, String>], Task<Void, any Error>) async throws -> Void
+    ) async throws {
+        try await withCluster(of: 2) { peers in
+            let third = try CachePeer(
+                configuration: testConfiguration(seeds: [try #require(peers[0].address)]) { if let logger { $0.logger = logger } })
+            let caches = (peers + [third]).map {
+                $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
+            }
+            let run = Task { try await third.run() }
+            defer { run.cancel() }
+            try await eventually("all know all") {
+                (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
+            }
+            for key in 0..<300 { try await caches[2].set(key, "value") }
+            try await body(peers, third, caches, run)
+        }
+    }
+
+    @Test func aPeerThatWasStoppedFirstDoesNotRun() async throws {
+        let peer = try CachePeer(configuration: testConfiguration())
+        let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
+        await peer.stop()
+        try await expectError(.shuttingDown) { _ = try await cache.get(1) }
+        try await peer.run()
+        #expect(peer.address == nil)
+    }
+
+    /// Who is only held for dead may come back, and newcomers are successors like any other.
+    @Test func aLeavingPeerKnowsWhoMayStillFetch() {
+        let me = PeerID(high: 0, low: 1), other = PeerID(high: 0, low: 2), new = PeerID(high: 0, low: 3)
+        func mayHaveSuccessor(_ statuses: [PeerID: MemberStatus]) -> Bool {
+            let members = [me, other, new].compactMap { id in
+                statuses[id].map { Member(MemberRecord(id: id, address: PeerAddress(host: "127.0.0.1", port: 1)), status: $0) }
+            }
+            return CachePeer.mayHaveSuccessor(MembershipView(me: me, members: members, version: 1, digest: 0), [other])
+        }
+        for gone in [MemberStatus.leaving, .left] {
+            #expect(!mayHaveSuccessor([me: .leaving, other: gone]))
+            #expect(mayHaveSuccessor([me: .leaving, other: gone, new: .alive]))
+        }
+        for there in [MemberStatus.alive, .suspect, .dead] { #expect(mayHaveSuccessor([me: .leaving, other: there])) }
+        #expect(mayHaveSuccessor([me: .leaving]), "forgotten: nobody knows how it ended")
+        #expect(CachePeer.mayHaveSuccessor(nil, []))
+    }
+}

@@ -1,0 +1,22 @@
+import NIOCore
+import NIOPosix
+import PeerCache
+import PeerCacheTesting
+import Testing
+import PeerCacheTestTraits
+
+@Suite(.realTime) struct TaskExecutorTests {
+    /// Also behind a call that waits; a loader, which may block, does not.
+    @Test func tasksRunOnTheEventLoopsOfThePeer() async throws {
+        let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let peer = try CachePeer.alone { $0.eventLoopGroup = eventLoops }
+        let cache = peer.cache("c", key: Int.self, value: Bool.self) { _ in MultiThreadedEventLoopGroup.currentEventLoop == nil }
+        try await withTaskExecutorPreference(peer.taskExecutor) {
+            #expect(MultiThreadedEventLoopGroup.currentEventLoop === eventLoops.next())
+            let isElsewhere = try await cache.get(1)
+            #expect(isElsewhere == true)
+            #expect(MultiThreadedEventLoopGroup.currentEventLoop === eventLoops.next())
+        }
+        try await eventLoops.shutdownGracefully()
+    }
+}

@@ -1,0 +1,48 @@
+import PeerCacheCore
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
+@testable import PeerCacheTestSupport
+
+/// Tests with clusters that share a store and a data source.
+protocol TierFixture {
+    var store: BreakableStore { get }
+    var source: CountedSource { get }
+}
+
+extension TierFixture {
+    /// - Parameter timeout: long, as other tests may run on the same machine; those that wait for it have a shorter one.
+    func withPeers(
+        _ count: Int, timeout: Duration = .seconds(5), memory: Int = 16, options: CacheOptions = .init(nearFor: .zero),
+        hasLoader: Bool = true,
+        _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
+    ) async throws {
+        let source = source, store = store
+        var loader: (@Sendable (Int) async throws -> String?)?
+        if hasLoader { loader = { source.load($0) } }
+        try await withCluster(of: count) {
+            $0.tier = .store(store, timeout: timeout)
+            $0.memory = .megabytes(memory)
+        } _: { peers in
+            let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options, loader: loader) }
+            try await eventually("the tier is connected") { peers.allSatisfy { $0.tier?.isUp == true } }
+            try await expectIdle(peers)
+            try await body(peers, caches)
+        }
+    }
+
+    /// Waits until the store knows of everything, floors included.
+    func expectIdle(_ peers: [CachePeer]) async throws {
+        try await eventually("the tier knows of all") {
+            peers.allSatisfy { peer in
+                guard let tier = peer.tier else { return true }
+                let caches = peer.engine.caches.all.filter { $0.backingStore != nil }
+                return tier.state.withLock { state in
+                    !state.isFounding && !state.isFilling && state.ledger.isEmpty && caches.allSatisfy { state.floors[$0.index] != nil }
+                }
+            }
+        }
+    }
+}

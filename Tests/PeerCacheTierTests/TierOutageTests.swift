@@ -1,0 +1,156 @@
+import PeerCacheCore
+import PeerCacheStore
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// What a store that fails, or that has older data than it had, cannot do to a cluster.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
+    let store = BreakableStore()
+    let source = CountedSource()
+
+    @Test(arguments: [BreakableStore.Mode.fails, .hangs, .hangsForGood]) func removalsWhileItIsBrokenAreNotForgotten(
+        mode: BreakableStore.Mode
+    ) async throws {
+        source[1] = "old"
+        try await withPeers(2, timeout: .milliseconds(100)) { peers, caches in
+            try await caches[0].expect(1, "old")
+            try await expectIdle(peers)
+            store.become(mode)
+            source[1] = "new"
+            for cache in caches { try await cache.remove(1) }
+            #expect(peers.contains { $0.tier?.pendingCount != 0 })
+            try await caches[1].expect(1, "new")
+            try await caches[0].remove(1)
+            store.become(.works)
+            source[1] = "newer"
+            try await caches[1].expect(1, "newer")
+            try await expectIdle(peers)
+        }
+        try await withPeers(1) { _, caches in try await caches[0].expect(1, "newer") }
+    }
+
+    /// What is read from the store when a removal comes is no answer to whoever asks after that.
+    @Test func aRemovalMakesAReadOfTheTierVoid() async throws {
+        source[1] = "old"
+        try await withPeers(1) { peers, caches in
+            try await caches[0].expect(1, "old")
+            try await expectIdle(peers)
+        }
+        try await withPeers(1) { peers, caches in
+            store.become(.hangs)
+            let reads = store.reads
+            async let early = caches[0].get(1)
+            try await eventually("the store is asked") { store.reads > reads }
+            source[1] = "new"
+            async let removal: Void = caches[0].remove(1)
+            try await eventually("it is removed here") { peers[0].tier?.pendingCount == 1 }
+            store.become(.works)
+            try await removal
+            let first = try await early
+            #expect(first == "old" || first == "new")
+            try await caches[0].expect(1, "new")
+        }
+    }
+
+    /// As when the server was restored from a snapshot: what was removed since is in there again.
+    @Test func olderDataDoNotCount() async throws {
+        source[1] = "old"
+        try await withPeers(2, timeout: .milliseconds(200)) { peers, caches in
+            try await caches[0].expect(1, "old")
+            try await expectIdle(peers)
+            store.save()
+            source[1] = "new"
+            try await caches[0].remove(1)
+            store.restart(as: "second")
+            store.become(.fails)
+            var key = 2
+            try await eventually("they notice") {
+                key += 1
+                try await caches[0].set(key, "x")
+                return !peers.contains { $0.tier?.isUp == true }
+            }
+            store.become(.works)
+            try await eventually("they connect again") { peers.allSatisfy { $0.tier?.isUp == true } }
+            try await expectIdle(peers)
+            // They do not remember the removal for ever.
+            for core in caches.map(\.core) {
+                _ = core.key(1.keyBytes).withView { core.store.drop(core.id($0.hash), $0.bytes.bytes) }
+            }
+            try await caches[0].expect(1, "new")
+        }
+        store.restart(as: "third")
+        try await withPeers(1) { _, caches in try await caches[0].expect(1, "new") }
+    }
+
+    /// The clock of a former cluster was ahead: its stamps are above those of today.
+    @Test func stampsFromTheFutureDoNotWin() async throws {
+        let names = TierNames(cluster: "test", cache: "c"), ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
+        func entry(_ key: [UInt8], _ clock: UInt64, _ content: TierRecord.Content) -> TierEntry {
+            TierEntry(key: key, value: TierRecord(Stamp(clock: clock, origin: 1), content).bytes, lifetime: nil)
+        }
+        let old = TierRecord.Content.value(Array("old".utf8), end: nil, types: 0, state: TierRecord.fingerprint("first"))
+        _ = try await store.write([entry(names.floor, 1, .floor(state: "first"))])
+        _ = try await store.write((1...3).map { entry(names.entry($0.keyBytes), ahead, old) })
+        try await withPeers(1) { peers, caches in
+            try await caches[0].expect(1, "old")
+            try await caches[0].set(2, "new")
+            try await caches[0].remove(3)
+            try await expectIdle(peers)
+        }
+        try await withPeers(1) { _, caches in
+            try await caches[0].expect(1, "old")
+            try await caches[0].expect(2, "new")
+            try await caches[0].expect(3, nil)
+        }
+    }
+
+    /// The former owner ends while the store does not answer, and takes with it what it had to tell.
+    @Test func whoTakesOverTellsTheTierWhatWasMissed() async throws {
+        for key in 0..<60 { source[key] = "old" }
+        try await withPeers(2, timeout: .milliseconds(100)) { peers, _ in
+            let source = source, store = store, seed = try #require(peers[0].address)
+            let third = try CachePeer(
+                configuration: testConfiguration(seeds: [seed]) { $0.tier = .store(store, timeout: .milliseconds(100)) })
+            let cache = third.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
+            let run = Task { try await third.run() }
+            defer { run.cancel() }
+            try await eventually("it belongs to them") {
+                (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
+            }
+            for key in 0..<60 { try await cache.expect(key, "old") }
+            try await expectIdle(peers + [third])
+            store.become(.fails)
+            for key in 0..<60 {
+                source[key] = "new"
+                try await cache.remove(key)
+            }
+            #expect(third.tier?.pendingCount != 0)
+            run.cancel()
+            _ = await run.result
+            try await eventually("it has gone") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
+            store.become(.works)
+            try await expectIdle(peers)
+        }
+        try await withPeers(1) { _, caches in for key in 0..<60 { try await caches[0].expect(key, "new") } }
+    }
+
+    @Test func manyChangesDuringAnOutageClearTheTier() async throws {
+        try await withPeers(1, timeout: .milliseconds(100), hasLoader: false) { peers, caches in
+            try await caches[0].set(-1, "old")
+            store.become(.fails)
+            try await caches[0].remove(-1)
+            // 1 MiB of notes, of 200 bytes each.
+            for key in 0..<6000 { try await caches[0].set(key, "x") }
+            #expect(try #require(peers[0].tier).pendingCount < 6000)
+            store.become(.works)
+            try await expectIdle(peers)
+        }
+        try await withPeers(1, hasLoader: false) { _, caches in try await caches[0].expect(-1, nil) }
+    }
+}

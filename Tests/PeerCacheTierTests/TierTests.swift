@@ -1,0 +1,199 @@
+import NIOCore
+import PeerCacheCore
+import PeerCacheTesting
+import PeerCacheTransport
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTier
+@testable import PeerCacheTestSupport
+import PeerCacheTestTraits
+
+/// Clusters with a store behind them.
+@Suite(.simulated, .timeLimit(.minutes(2))) struct TierTests: TierFixture {
+    let store = BreakableStore()
+    let source = CountedSource()
+
+    @Test func theStoreOfTheExampleIsOne() async throws { try await checkTierStore(MemoryTierStore()) }
+
+    @Test func theCheckFindsMistakes() async throws {
+        final class Careless: TierStore {
+            let memory = Lock<[[UInt8]: [UInt8]]>([:])
+            func connect() async throws -> String { "careless" }
+            func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { memory.withLock { memory in keys.map { memory[$0] } } }
+            func write(_ entries: [TierEntry]) async throws -> [Bool] {
+                memory.withLock { memory in for entry in entries { memory[entry.key] = entry.value } }
+                return entries.map { _ in true }
+            }
+        }
+        let problem = await #expect(throws: TierStoreProblem.self) { try await checkTierStore(Careless()) }
+        #expect(try #require(problem).description.contains("[false]"))
+    }
+
+    @Test func valuesOutliveAllPeers() async throws {
+        for key in 0..<400 { source[key] = "loaded \(key)" }
+        try await withPeers(3) { peers, caches in
+            for key in 0..<300 { try await caches[key % 3].expect(key, "loaded \(key)") }
+            for key in 300..<400 { try await caches[key % 3].set(key, "set \(key)") }
+            for key in 0..<50 { try await caches[key % 3].remove(key) }
+            for key in 0..<50 { source[key] = "new \(key)" }
+            try await expectIdle(peers)
+        }
+        let before = source.loads
+        try await withPeers(2) { _, caches in
+            for key in 50..<300 { try await caches[key % 2].expect(key, "loaded \(key)") }
+            for (key, value) in try await caches[0].getMany(Array(300..<400)) { #expect(value == "set \(key)") }
+            #expect(source.loads == before)
+            for key in 0..<50 { try await caches[key % 2].expect(key, "new \(key)") }
+            #expect(source.loads == before + 50)
+            #expect(caches.reduce(0) { $0 + $1.core.counters.value(.tierHits) } == 350)
+        }
+    }
+
+    /// In caches without a loader, too, as those of nodes are.
+    @Test func evictedValuesComeBack() async throws {
+        let filler = String(repeating: "x", count: 2000)
+        try await withPeers(1, memory: 2, hasLoader: false) { peers, caches in
+            for key in 0..<2000 { try await caches[0].set(key, "\(key) \(filler)") }
+            #expect(peers[0].snapshot().evictions > 500)
+            for key in 0..<2000 { try await caches[0].expect(key, "\(key) \(filler)") }
+            for key in 0..<100 { try await caches[0].remove(key) }
+            for key in 2000..<4000 { try await caches[0].set(key, "\(key) \(filler)") }
+            for key in 0..<100 { try await caches[0].expect(key, nil) }
+        }
+    }
+
+    @Test func clearingIsForGood() async throws {
+        for key in 0..<50 { source[key] = "old" }
+        try await withPeers(2) { peers, caches in
+            for key in 0..<50 { try await caches[0].expect(key, "old") }
+            try await expectIdle(peers)
+            try await caches[1].removeAll()
+            source[7] = "new"
+            try await caches[0].expect(7, "new")
+            try await expectIdle(peers)
+        }
+        for key in 0..<50 where key != 7 { source[key] = "new" }
+        let before = source.loads
+        try await withPeers(2) { _, caches in
+            for key in 0..<50 { try await caches[0].expect(key, "new") }
+            #expect(source.loads == before + 49)
+        }
+    }
+
+    /// The cache's floor is what a full server drops first where hardly anything is missed, and without it no entry counted after a restart.
+    @Test func aFloorThatWasDroppedIsWrittenAnew() async throws {
+        let floor = TierNames(cluster: "test", cache: "c").floor
+        try await withPeers(2, hasLoader: false) { peers, caches in
+            for key in 0..<50 { try await caches[0].set(key, "removed") }
+            try await caches[0].removeAll()
+            for key in 50..<100 { try await caches[0].set(key, "kept") }
+            try await expectIdle(peers)
+            store.drop(floor)
+            try await eventually("the floor is there again") { store[floor] != nil }
+        }
+        try await withPeers(1, hasLoader: false) { _, caches in
+            for key in 0..<100 { try await caches[0].expect(key, key < 50 ? nil : "kept") }
+        }
+    }
+
+    /// Recorded from the last release, which named a Redis server by its `run_id` alone. Its peers must find what is written beside them, too.
+    @Test func whatTheLastReleaseHasStoredIsRead() async throws {
+        let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierNames(cluster: "test", cache: "c")
+        let floor = "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000" + run.utf8.map { String($0, radix: 16) }.joined()
+        let entries = [
+            "one": "0101a2a055915c0000f7857b98000000000000000000000000005aaa47419ed3b18a6669727374",
+            "two": "0101a2a055916a0000f7857b98000001c29c55910000000000005aaa47419ed3b18a7365636f6e642076616c7565",
+            "gone": "0101a2a05591a20000f7857b97",
+        ]
+        func bytes(_ text: String) -> [UInt8] {
+            let digits = text.compactMap(\.hexDigitValue)
+            return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
+        }
+        store.restart(as: run + " master_replid:305d856733337d7c52ec88de58acb6d7c6ba640c")
+        store.put(names.floor, bytes(floor))
+        for (key, value) in entries { store.put(names.entry(Array(key.utf8)), bytes(value)) }
+        try await withPeers(1, hasLoader: false) { peers, _ in
+            let cache = ByteCache(peers[0], "c")
+            for (key, value) in [("one", "first"), ("two", "second value"), ("gone", nil)] {
+                let held = try await cache.get(Array(key.utf8))
+                #expect(held.map { String(buffer: $0.value) } == value)
+            }
+            try await cache.set(Array("three".utf8), ByteBuffer(string: "third"), ttl: nil)
+            try await expectIdle(peers)
+            let third = try #require(store[names.entry(Array("three".utf8))])
+            #expect(third[26..<34].elementsEqual([0x5a, 0xaa, 0x47, 0x41, 0x9e, 0xd3, 0xb1, 0x8a]))
+            #expect(store[names.floor] == bytes(floor))
+        }
+    }
+
+    @Test func changesInPlaceBeginWithWhatTheTierHas() async throws {
+        try await withPeers(2, hasLoader: false) { peers, caches in
+            for key in 0..<20 { try await caches[0].set(key, "1", ttl: .seconds(600)) }
+        }
+        try await withPeers(2, hasLoader: false) { peers, caches in
+            for key in 0..<20 {
+                let seen = try await caches[key % 2].update(key) { value in
+                    defer { value = (value ?? "") + "2" }
+                    return value
+                }
+                #expect(seen == "1")
+                try await caches[0].expect(key, "12")
+                try await caches[1].expect(key, "12")
+            }
+            #expect(try await caches[0].touch(100) == nil)
+        }
+    }
+
+    @Test func timesToLiveGoOn() async throws {
+        source[1] = "loaded"
+        try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
+            try await caches[0].expect(1, "loaded")
+            try await caches[0].set(2, "short", ttl: .milliseconds(300))
+            try await caches[0].set(3, "long", ttl: .seconds(7200))
+            try await expectIdle(peers)
+        }
+        try await ClusterClock.sleep(for: .milliseconds(400))
+        try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
+            try await caches[0].expect(2, nil)
+            for (key, range) in [(1, 500...600), (3, 7100...7200)] {
+                let held = try await ByteCache(peers[0], "c").get(key.keyBytes)
+                let left = try #require(held?.ttl)
+                #expect(range.contains(Int(left.components.seconds) + 1), "\(key): \(left)")
+            }
+        }
+    }
+
+    @Test func cachesCanDoWithout() async throws {
+        source[1] = "loaded"
+        try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
+            let reads = store.reads
+            try await caches[0].expect(1, "loaded")
+            #expect(caches[0].core.backingStore == nil && store.reads == reads)
+            let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, tier: true)
+            let strict = peers[0].cache("s", key: Int.self, value: String.self, options: options)
+            let error = try await expectError(.invalidConfiguration) { _ = try await strict.get(1) }
+            #expect(error?.message.contains("strict") == true)
+        }
+        try await withCluster(of: 1) { peers in
+            let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(tier: true))
+            let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
+            #expect(error?.message.contains("`tier`") == true)
+        }
+    }
+
+    /// The owner may be a node, which has no loaders.
+    @Test func whoHasTheLoaderLoadsWhenTheTierHasNothing() async throws {
+        source[1] = "loaded"
+        for key in 0..<40 { source[key] = "loaded \(key)" }
+        let source = source, store = store
+        try await withCluster(of: 2, configure: { $0.tier = .store(store, timeout: .seconds(5)) }) { peers in
+            _ = peers[0].cache("c", key: Int.self, value: String.self)
+            let cache = peers[1].cache("c", key: Int.self, value: String.self) { source.load($0) }
+            for key in 0..<20 { try await cache.expect(key, "loaded \(key)") }
+            for (key, value) in try await cache.getMany(Array(20..<40)) { #expect(value == "loaded \(key)") }
+        }
+    }
+
+}
