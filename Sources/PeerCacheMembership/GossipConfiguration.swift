@@ -2,7 +2,7 @@
 package struct OwnRecordError: Error, Hashable, Sendable, CustomStringConvertible {
     package var problem: RecordProblem
 
-    package var description: String { "the record of this peer breaks the rule '\(problem)'" }
+    package var description: String { "The local peer's member record is invalid (\(problem))." }
 }
 
 /// The timers, options and limits of a `GossipMachine`. The defaults are those of the standard profile.

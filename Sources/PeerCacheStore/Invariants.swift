@@ -19,12 +19,12 @@ extension ByteStore {
             orderBytes += recount.orderBytes
             for (cache, more) in recount.usage { usage[cache, default: CacheUsage()].add(more) }
         }
-        if usedPages + pages.free != pages.counted { return "\(usedPages) pages in shards, \(pages.free) free, \(pages.counted) in all" }
+        if usedPages + pages.free != pages.counted { return "\(usedPages) pages in shards, \(pages.free) free, \(pages.counted) in total" }
         let counted = shared.budget.pointee.counted
         let tagBytes = tagLog.charge
         let recounted = fixedBytes + shared.caches.pointee.charge + pages.counted * Arena.pageCharge + orderBytes + tagBytes
         if counted != recounted { return "counted \(counted) bytes, recounted \(recounted)" }
-        if shared.budget.pointee.tombstoneBytes.load(ordering: .relaxed) != tombstoneBytes { return "bytes of tombstones" }
+        if shared.budget.pointee.tombstoneBytes.load(ordering: .relaxed) != tombstoneBytes { return "tombstone bytes do not match" }
         for cache in 0..<UInt16(shared.caches.pointee.count) {
             let (counted, recounted) = (self.usage(of: CacheIndex(cache)), usage[cache] ?? CacheUsage())
             if counted != recounted { return "cache \(cache): counted \(counted), recounted \(recounted)" }
@@ -61,7 +61,7 @@ extension Shard {
         if let problem = checkList(tombstones.front, tombstones.back, queue: 0, tombstones: true, count: recount.tombstones) {
             return problem
         }
-        if wheel.count != recount.expiring { return "\(wheel.count) entries in the wheel, \(recount.expiring) expire" }
+        if wheel.count != recount.expiring { return "\(wheel.count) entries in the wheel, \(recount.expiring) with an expiry" }
         if let problem = wheel.check(entries) { return problem }
         if slots.heldRecount != slots.heldCount { return "\(slots.heldCount) slots counted as held, \(slots.heldRecount) found" }
         return slab.check(items: recount.items)
@@ -103,7 +103,7 @@ extension Shard {
         }
         if layout.isChain != state.isChain { recount.problem = "entry \(handle) has the wrong layout" }
         if find(entry.id, key(entry)) != handle { recount.problem = "entry \(handle) is not found by its key" }
-        if !slots.isHeld(entry.slot) { recount.problem = "entry \(handle) lies in an absent slot" }
+        if !slots.isHeld(entry.slot) { recount.problem = "entry \(handle) is in a slot that is not stored" }
     }
 
     private func checkOrder(values: Int) -> String? {
@@ -113,7 +113,7 @@ extension Shard {
             count += list.count
             var (cost, handle) = (0, list.front)
             while handle != 0 { (cost, handle) = (cost + charge(entries[handle]), entries[handle].older) }
-            if cost != list.cost { return "a list costs \(cost), counted \(list.cost)" }
+            if cost != list.cost { return "list cost is \(cost), but \(list.cost) is recorded" }
         }
         return count == values ? nil : "\(count) values are in lists, \(values) found"
     }
@@ -147,7 +147,7 @@ extension Slab {
                 while page != 0 {
                     let record = record(page).pointee
                     if record.back != back || Int(record.sizeClass) != number || record.isClosed {
-                        return "page \(page) is in a wrong list"
+                        return "page \(page) is in the wrong list"
                     }
                     if (record.used == state.perPage) != isFull || record.used == 0 { return "page \(page) has \(record.used) items" }
                     pages += 1
@@ -156,7 +156,7 @@ extension Slab {
                     (back, page) = (page, record.next)
                 }
             }
-            if used != items[number] { return "class \(number): \(used) items handed out, \(items[number]) reached" }
+            if used != items[number] { return "class \(number): \(used) items allocated, \(items[number]) reachable" }
             if free != Int(state.freeCount) { return "class \(number): \(state.freeCount) free items counted, \(free) found" }
             bytes += free * Int(state.itemBytes)
         }

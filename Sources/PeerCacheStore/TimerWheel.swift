@@ -174,7 +174,7 @@ package struct TimerWheel {
         for list in 0..<Self.listCount {
             var (handle, back) = (heads[list], Self.marker | UInt32(list))
             if list < Self.draining, (handle != 0) != (occupied[list / 64] >> UInt64(list % 64) & 1 == 1) {
-                return "bit of timer list \(list)"
+                return "timer list \(list) has the wrong occupancy bit"
             }
             while handle != 0, seen <= count {
                 if entries[handle].timerBack != back { return "timer list \(list) is not linked at \(handle)" }

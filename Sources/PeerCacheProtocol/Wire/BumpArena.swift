@@ -109,7 +109,7 @@ extension BumpArena {
     func repeated<Element: BitwiseCopyable>(_ elements: some Collection<Element>) -> (Int, UnsafeMutablePointer<Element>?) {
         let count = elements.count
         guard count > 0 else { return (0, nil) }
-        guard let memory = Self.allocate(state, count * MemoryLayout<Element>.stride) else { preconditionFailure("The arena has a cap") }
+        guard let memory = Self.allocate(state, count * MemoryLayout<Element>.stride) else { preconditionFailure("Arena cap exceeded") }
         let copy = UnsafeMutableBufferPointer(start: memory.bindMemory(to: Element.self, capacity: count), count: count)
         _ = copy.initialize(fromContentsOf: elements)
         return (count, copy.baseAddress)

@@ -24,7 +24,7 @@ struct LineTable: ~Copyable {
 
     init() {}
 
-    deinit { assert(bytes == 0, "the memory was not given back") }
+    deinit { assert(bytes == 0, "LineTable was destroyed without releasing its memory") }
 
     /// Returns the line for a hash. The table must not be empty.
     @inline(__always)
