@@ -28,14 +28,14 @@ import PeerCacheTestTraits
         #expect(cluster.violations.isEmpty, "PEERCACHE_SEED=\(seed): \(cluster.violations)")
     }
 
-    @Test("hashicorp/memberlist#222: an isolated peer returns") func isolatedPeerReturns() {
+    @Test("hashicorp/memberlist#222: an isolated peer rejoins") func isolatedPeerReturns() {
         let cluster = cluster(5)
         cluster.apply(.partition([[0]], for: 600 * second))
         cluster.advance(by: 600 * second)
         expectAgreement(cluster, within: 15, "one view after the partition")
     }
 
-    @Test("two members that advertise one address both stay, and keep what they store") func membersWithSameAddressBothStay() throws {
+    @Test("two members that advertise the same address both stay and keep their data") func membersWithSameAddressBothStay() throws {
         let cluster = cluster(4)
         var refuted = 0, conflicts = 0
         cluster.onEvent = { _, event in
@@ -50,7 +50,7 @@ import PeerCacheTestTraits
     }
 
     /// The isolated peer and the others declare each other dead, so only the periodic dialing of dead members can reconnect them.
-    @Test("whom nobody reached for some seconds is back within two", arguments: [3, 16]) func briefIsolationHeals(peers: Int) {
+    @Test("a briefly isolated peer rejoins within two seconds", arguments: [3, 16]) func briefIsolationHeals(peers: Int) {
         let cluster = cluster(peers)
         for round in 0..<12 {
             cluster.apply(.refuseBoth(round % peers, for: 5 * second))
@@ -61,14 +61,14 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test("hashicorp/serf#605: a partition of two hours heals") func longPartitionHeals() {
+    @Test("hashicorp/serf#605: a two-hour partition heals") func longPartitionHeals() {
         let cluster = cluster(4)
         cluster.apply(.partition([[0, 1]], for: 7_200 * second))
         cluster.advance(by: 7_200 * second)
         expectAgreement(cluster, within: 45, "one view after the partition")
     }
 
-    @Test("grafana/mimir#6187, grafana/loki#10172: re-used addresses do not merge two clusters") func reusedAddressesDoNotMergeClusters() {
+    @Test("grafana/mimir#6187, grafana/loki#10172: reused addresses do not merge two clusters") func reusedAddressesDoNotMergeClusters() {
         let cluster = cluster(4)
         for seat in 6..<9 { cluster.apply(.startStranger(seat)) }
         cluster.advance(by: 20 * second)
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 60, "each cluster by itself")
     }
 
-    @Test("prometheus/alertmanager#2250: addresses that discovery dropped are not dialled for ever") func droppedAddressesAreAbandoned() {
+    @Test("prometheus/alertmanager#2250: addresses dropped by discovery are not dialled forever") func droppedAddressesAreAbandoned() {
         let cluster = cluster(3)
         cluster.apply(.loseHost(2))
         cluster.advance(by: 4_500 * second)
@@ -90,7 +90,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 1, "two peers")
     }
 
-    @Test("prometheus/alertmanager#1449, #1661: failed or stale discovery at start leaves no island", arguments: [0, 1, 2])
+    @Test("prometheus/alertmanager#1449, #1661: failed or stale discovery at startup does not split the cluster", arguments: [0, 1, 2])
     func clusterFormsAfterDiscoveryFailsAtStart(kind: Int) {
         let states: [DiscoveryState] = [.failing, .stale, .empty]
         let cluster = SimulatedCluster(Scenario(peers: 5), seed: seed)
@@ -100,7 +100,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 10, "one view when discovery answers right")
     }
 
-    @Test("cortexproject/cortex#2130, hashicorp/memberlist#157: the same name at another address is let in") func reusedNameIsAccepted() {
+    @Test("cortexproject/cortex#2130, hashicorp/memberlist#157: a name can be reused at another address") func reusedNameIsAccepted() {
         let cluster = cluster(4)
         cluster.apply(.loseHost(1))
         cluster.start(seat: 8, name: "peer-1")
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 30, "the newcomer, and the old one gone")
     }
 
-    @Test("caio/foca#31: restarts do not make the table grow without bound") func restartsDoNotGrowMemberTableWithoutBound() {
+    @Test("caio/foca#31: restarts do not grow the member table without bound") func restartsDoNotGrowMemberTableWithoutBound() {
         var configuration = GossipConfiguration()
         configuration.departedMax = 16
         let cluster = cluster(4, configuration: configuration)
@@ -122,7 +122,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 30, "four peers")
     }
 
-    @Test("caio/foca#15, #25: nobody is declared dead in a loop after a partition") func partitionCausesNoLoopOfDeaths() {
+    @Test("caio/foca#15, #25: members are not repeatedly declared dead after a partition") func partitionCausesNoLoopOfDeaths() {
         let cluster = cluster(6)
         for _ in 0..<3 {
             cluster.apply(.partition([[0, 1, 2]], for: 60 * second))
@@ -135,7 +135,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 1, "six peers")
     }
 
-    @Test("quickwit-oss/chitchat#161, #155: the dead are forgotten everywhere and not told again") func deadMembersArePurged() {
+    @Test("quickwit-oss/chitchat#161, #155: dead members are purged everywhere and not gossiped again") func deadMembersArePurged() {
         var configuration = GossipConfiguration()
         configuration.departedHours = 1
         let cluster = cluster(3, configuration: configuration)
@@ -148,7 +148,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 30, "three peers")
     }
 
-    @Test("hashicorp/serf#216, hashicorp/consul#16601: a path that works in one direction makes nobody flap") func oneWayCutDoesNotFlap() {
+    @Test("hashicorp/serf#216, hashicorp/consul#16601: a one-way partition does not cause flapping") func oneWayCutDoesNotFlap() {
         let cluster = cluster(6)
         cluster.apply(.cutOneWay(from: 1, to: 4, for: 120 * second))
         cluster.advance(by: 150 * second)
@@ -156,14 +156,14 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 15, "six peers")
     }
 
-    @Test("istio/istio#60955, grafana/dskit#1034: a proxy that accepts for a dead peer hides it for seconds only") func crashBehindProxy() {
+    @Test("istio/istio#60955, grafana/dskit#1034: a crash behind a proxy is detected within seconds") func crashBehindProxy() {
         let cluster = cluster(5)
         cluster.apply(.acceptForDead(3, for: 300 * second))
         cluster.apply(.crash(3))
         expectAgreement(cluster, within: 15, "the dead one is known")
     }
 
-    @Test("prometheus/alertmanager#1412: the largest record arrives") func largeRecordsArrive() {
+    @Test("prometheus/alertmanager#1412: member records of the maximum size are delivered") func largeRecordsArrive() {
         let cluster = cluster(8, lossPercent: 5)
         for seat in 0..<8 { cluster.apply(.update(seat)) }
         cluster.advance(by: 10 * second)
@@ -171,7 +171,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 60, "one view")
     }
 
-    @Test("apple/swift-distributed-actors#916: a peer that is replaced at once is seen at once") func restartIsSeenQuickly() {
+    @Test("apple/swift-distributed-actors#916: an immediate restart is detected quickly") func restartIsSeenQuickly() {
         let cluster = cluster(5)
         for seat in 0..<5 {
             cluster.apply(.restart(seat, after: 0))
@@ -188,7 +188,7 @@ import PeerCacheTestTraits
         expectAgreement(cluster, within: 30, "eight peers")
     }
 
-    @Test("redis/redis#13789: gossip of a calm cluster costs a peer the same at any size") func costDoesNotGrow() {
+    @Test("redis/redis#13789: idle gossip traffic per peer does not grow with the cluster") func costDoesNotGrow() {
         let cost = [8, 64].map { size in
             let cluster = cluster(size)
             cluster.advance(by: 30 * second)
@@ -199,7 +199,7 @@ import PeerCacheTestTraits
         #expect(cost[1] <= cost[0] * 3 / 2, "\(cost)")
     }
 
-    @Test("a cloned computer draws a new identity") func clonedHostGetsNewIdentity() {
+    @Test("a cloned host generates a new identity") func clonedHostGetsNewIdentity() {
         let cluster = cluster(4)
         cluster.apply(.clone(1, to: 6))
         cluster.advance(by: 60 * second)
@@ -208,7 +208,7 @@ import PeerCacheTestTraits
         #expect(cluster.present.count == 5)
     }
 
-    @Test("hashicorp/consul#529, hashicorp/memberlist#282: who advertises a wrong address hears of it within ten seconds")
+    @Test("hashicorp/consul#529, hashicorp/memberlist#282: a wrong advertised address is reported within ten seconds")
     func wrongAdvertisedAddressIsReported() {
         let cluster = cluster(3)
         #expect(cluster.counts.unreachable == 0)
