@@ -7,17 +7,18 @@ import Testing
 @testable import PeerCacheTier
 import PeerCacheTestTraits
 
+/// Tests the outbox, which queues changes until their destination has acknowledged them.
 @Suite(.parallel) struct OutboxTests {
     private func key(_ number: Int, cache: UInt16 = 0) -> HeldKey { HeldKey(cache: CacheIndex(cache), bytes: Array("\(number)".utf8)) }
     private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
 
-    @Test func aKeyIsCoveredUntilItsLastChangeIsTold() {
+    @Test func keyIsCoveredUntilItsLastChangeIsAcknowledged() {
         var ledger = Outbox(bytesMax: 10_000)
         ledger.note(key(1), hash: 1, stamp(1))
         let first = ledger.take()
         ledger.note(key(1), hash: 1, stamp(2))
         let none = ledger.take()
-        #expect(first.changes.map(\.key) == [key(1)] && none.isEmpty)  // its first change is on its way
+        #expect(first.changes.map(\.key) == [key(1)] && none.isEmpty)  // The key's first change is still in flight.
         _ = ledger.told(first)
         #expect(ledger.covers(key(1)))
         let second = ledger.take()
@@ -26,8 +27,8 @@ import PeerCacheTestTraits
         #expect(!ledger.covers(key(1)) && ledger.isEmpty)
     }
 
-    /// Until then the old value is held, and would be told in its place.
-    @Test func writesAreToldWhenTheyHaveBeenStored() {
+    /// Until a write is stored, the store still has the old value, which would be sent instead.
+    @Test func writeIsSentOnlyAfterItIsStored() {
         var ledger = Outbox(bytesMax: 10_000)
         ledger.note(key(1), hash: 1, stamp(1), isBegun: true)
         ledger.note(key(1), hash: 1, stamp(2), isBegun: true)
@@ -38,7 +39,7 @@ import PeerCacheTestTraits
         ledger.stored(key(1))
         let batch = ledger.take()
         #expect(batch.changes.map(\.stamp) == [stamp(2)])
-        // One that begins while the tier is told is told later.
+        // A write that begins while a batch is in flight goes into a later batch.
         ledger.note(key(1), hash: 1, stamp(3), isBegun: true)
         _ = ledger.told(batch)
         let early = ledger.take()
@@ -49,7 +50,7 @@ import PeerCacheTestTraits
         #expect(ledger.isEmpty)
     }
 
-    @Test func whatWasNotToldComesAgain() {
+    @Test func unacknowledgedBatchIsSentAgain() {
         var ledger = Outbox(bytesMax: 1_000_000)
         for number in 0..<300 { ledger.note(key(number), hash: 1, stamp(UInt64(number + 1))) }
         var told: Set<HeldKey> = [], isLost = true
@@ -67,7 +68,7 @@ import PeerCacheTestTraits
         #expect(told.count == 300 && ledger.isEmpty)
     }
 
-    @Test func tooManyKeysBecomeOneFloorForEachCache() {
+    @Test func tooManyKeysCollapseIntoOneClearPerCache() {
         var ledger = Outbox(bytesMax: 10_000)
         var number = 0
         while ledger.note(key(number, cache: UInt16(number % 2)), hash: 1, stamp(UInt64(number + 1))) { number += 1 }
@@ -80,7 +81,7 @@ import PeerCacheTestTraits
         #expect(ledger.isEmpty)
     }
 
-    @Test func clearingLeavesLaterChanges() {
+    @Test func clearKeepsLaterChanges() {
         var ledger = Outbox(bytesMax: 10_000)
         ledger.note(key(1), hash: 1, stamp(1))
         ledger.note(key(2), hash: 1, stamp(5))
@@ -89,7 +90,7 @@ import PeerCacheTestTraits
         #expect(floors.floors.count == 1 && floors.changes.isEmpty)
         ledger.clear(CacheIndex(0), upTo: stamp(4))
         _ = ledger.told(floors)
-        #expect(ledger.covers(key(1)))  // the second one is still to come
+        #expect(ledger.covers(key(1)))  // The second clear is still pending.
         _ = ledger.told(ledger.take())
         #expect(!ledger.covers(key(1)) && ledger.covers(key(2)))
         let rest = ledger.take()
@@ -110,7 +111,7 @@ import PeerCacheTestTraits
         #expect(calls.withLock { $0 } == 2)
         ledger.note(key(1), hash: 1, stamp(2))
         waits = [ledger.wait(for: key(1), waiter)]
-        // Those of a key that a clearing covers wait for that.
+        // If a pending clear covers the key, its waiters wait for that clear.
         ledger.clear(CacheIndex(0), upTo: stamp(3))
         waits.append(ledger.wait(for: key(1), waiter))
         #expect(waits == [true, true])
@@ -119,10 +120,11 @@ import PeerCacheTestTraits
     }
 }
 
+/// Tests the reconnection backoff and outage tracking of the connection to the tier.
 @Suite(.parallel) struct TierLinkTests {
     private let second: Int64 = 1_000_000_000
 
-    @Test func pausesGrowAndEnd() {
+    @Test func backoffGrowsAndResetsAfterRecovery() {
         var link = TierLink(), now: Int64 = 0, pauses: [Int64] = []
         #expect(!link.isUp)
         for _ in 0..<8 {
@@ -132,7 +134,7 @@ import PeerCacheTestTraits
             let began = now
             while !link.connects(at: now) { now += second / 100 }
             pauses.append(now - began)
-            // To be connected for a moment is no recovery.
+            // A brief connection does not reset the backoff.
             link.connected(at: now)
             #expect(link.isUp && link.connectingSince == nil)
             link.failed(at: now, jitter: 0)
@@ -147,7 +149,7 @@ import PeerCacheTestTraits
         #expect(connects)
     }
 
-    @Test func outagesCountForAMinute() {
+    @Test func outageIsReportedForAMinuteAfterRecovery() {
         var link = TierLink()
         _ = link.connects(at: 0)
         link.connected(at: 0)
@@ -156,7 +158,7 @@ import PeerCacheTestTraits
         #expect(link.outage(at: 500 * second) == 10 * second)
         _ = link.connects(at: 500 * second)
         link.connected(at: 500 * second)
-        // Another one that follows belongs to it.
+        // A failure shortly after the recovery belongs to the same outage.
         link.failed(at: 520 * second, jitter: 0)
         _ = link.connects(at: 530 * second)
         link.connected(at: 530 * second)

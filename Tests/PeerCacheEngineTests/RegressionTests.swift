@@ -10,9 +10,9 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Defects that reviews found, each with the input that showed it.
+/// Regression tests for engine defects, each with the input that triggers the defect.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct RegressionTests {
-    /// All answers came back "deferred", and the 64 single answers overflowed the owner's queue, which closed the connection.
+    /// If all values are deferred, the 64 individual responses must not overflow the owner's queue, which would close the connection.
     @Test func manyLargeValuesAtOnceDoNotCloseTheConnection() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(256) }) { peers in
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero)) }
@@ -26,14 +26,14 @@ import PeerCacheTestTraits
         }
     }
 
-    /// One request of 1,024 long keys was above the frame limit.
-    @Test func manyLongKeysTravelInSeveralRequests() async throws {
+    /// A single request with 1,024 long keys would exceed the frame limit.
+    @Test func manyLongKeysAreSplitAcrossRequests() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map {
                 $0.cache("urls", key: String.self, value: String.self, options: .init(nearFor: .zero)) { "v\($0.count)" }
             }
             let keys = (0..<1500).map { "https://example.org/" + String(repeating: "x", count: 900) + "\($0)" }
-            // On a busy machine a claim for the new cache may time out, which counts as an error, too.
+            // On a busy machine, a takeover request for the new cache may time out, which also counts as an error.
             try await eventually("all is settled") { peers.allSatisfy { $0.snapshot().slotsUnsettled == 0 } }
             let errors = peers.map { $0.snapshot().peerErrors }
             let found = try await caches[0].getMany(keys)
@@ -42,8 +42,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A caller that hung up withdrew the copy of its removal: the other holder kept the old value and served it as the next owner.
-    @Test func aCancelledRemovalReachesItsCopies() async throws {
+    /// Cancelling a removal must not cancel its replication. The replica would keep the old value and serve it once it became the owner.
+    @Test func cancelledRemovalIsStillReplicated() async throws {
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
                 for id in 0..<40 {
                     let removal = Task { try await cache.remove(id) }
                     removal.cancel()
-                    // Either it throws that it was cancelled, or it has happened, and then everywhere.
+                    // The removal either throws a cancellation error or takes effect on all replicas.
                     if case .failure = await removal.result { try await cache.remove(id) }
                 }
                 for id in 0..<40 { try await cache.expect(id, nil) }
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer without the cache was told that it missed writes, time and again, and its slots of all caches were fetched anew. Now it keeps them.
-    @Test func whoHasNotRegisteredTheCacheMissesNoWrite() async throws {
+    /// If such a peer were marked as having missed writes, it would repeatedly fetch its slots again, for all caches.
+    @Test func peerWithoutTheCacheIsNotMarkedOutOfSync() async throws {
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
@@ -93,7 +93,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Fails the first time; its answer has an entry that cannot be read.
+    /// A discovery source that fails on the first call. Later results include an address that cannot be parsed.
     private final class FailingDiscovery: PeerDiscovery {
         private let address: String
         private let asked = Lock(0)
@@ -109,8 +109,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// It was ready at once, alone, and what it removed came back with the others.
-    @Test func whoseDiscoveryFailsIsNotAlone() async throws {
+    /// If the peer became ready on its own, the values that it removed would reappear when it found the cluster.
+    @Test func peerDoesNotStartAloneWhenDiscoveryFails() async throws {
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
@@ -129,8 +129,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What was written before the others were found stayed with the newcomer, which was ready, and was lost.
-    @Test func whatIsWrittenAtOnceIsWrittenWithTheOthers() async throws {
+    /// If the new peer accepted writes before finding the cluster, they would stay on that peer and be lost.
+    @Test func writesDuringDiscoveryReachTheCluster() async throws {
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
@@ -146,8 +146,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Others may find it first. It owned everything, alone: what they held was a miss, and what it confirmed had no copy.
-    @Test func whoLooksForOthersIsNobodysOwner() async throws {
+    /// Other peers may find this peer before its own discovery ends. If it acted as the owner of all keys, it would report misses for
+    /// values that they store, and acknowledge writes that have no replica.
+    @Test func peerDoesNotActAsOwnerDuringDiscovery() async throws {
         let discovery = SlowDiscovery(address: "\(ClosedPorts.first)", delay: .seconds(60))
         try await runAlone(testConfiguration { $0.discovery = .custom(discovery) }) { newcomer in
             _ = newcomer.cache("c", key: Int.self, value: String.self)
@@ -158,7 +159,7 @@ import PeerCacheTestTraits
             defer { run.cancel() }
             try await eventually("it is known") { caller.snapshot().memberCount == 1 }
             for isStopping in [false, true] {
-                if isStopping { newcomer.cluster.life.stop(newcomer.transport) }  // before it has found anybody
+                if isStopping { newcomer.cluster.life.stop(newcomer.transport) }  // The peer stops before it has found another peer.
                 for request in [Request.get(loadedBy: .owner), .write(begun: .zero, fence: .zero, keepsNear: false)] {
                     let message = cache.core.message(request, key: 1.keyBytes)
                     let response = await caller.cluster.call(newcomer.cluster.me, message, patience: Patience(.seconds(10)))
@@ -168,8 +169,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Transport and membership shell held each other, and with them the store.
-    @Test func aPeerThatHasRunIsFreed() async throws {
+    /// A reference cycle between the transport and the membership layer would also keep the store alive.
+    @Test func peerIsDeallocatedAfterRunning() async throws {
         weak var store: ByteStore?
         weak var cluster: Cluster?
         func run() async throws {
@@ -183,8 +184,8 @@ import PeerCacheTestTraits
         try await eventually("freed") { store == nil && cluster == nil }
     }
 
-    /// A deploy that changes the type: what an owner of the old version encodes cannot be decoded, and that is a miss, not an error.
-    @Test func valuesOfANewerFormAreLoadedAtTheCaller() async throws {
+    /// A deploy changes the value's encoding. A value from an owner on the old version cannot be decoded, which is a miss and not an error.
+    @Test func undecodableValuesAreLoadedByTheCaller() async throws {
         struct Unreadable: Error {}
         let old = ValueCodec<String>(name: "v", encode: { ByteBuffer(string: "1" + $0) }, decode: { String(buffer: $0) })
         let new = ValueCodec<String>(

@@ -9,8 +9,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests listing the keys of a cache with `keys(from:)`.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct KeysTests {
-    /// All pages.
+    /// Returns the keys of all pages, and checks that the cursor advances.
     private func all<Key>(_ cache: Cache<Key, String>) async throws -> [Key] {
         var keys: [Key] = [], cursor: Int? = 0
         while let from = cursor {
@@ -22,7 +23,7 @@ import PeerCacheTestTraits
         return keys
     }
 
-    @Test func everyPeerListsWhatIsHeld() async throws {
+    @Test func everyPeerListsAllStoredKeys() async throws {
         try await withCluster(of: 3) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             let other = peers.map { $0.cache("other", key: Int.self, value: String.self) }[0]
@@ -41,13 +42,13 @@ import PeerCacheTestTraits
             #expect(try await all(texts[2]).sorted() == long.sorted())
             #expect(try await caches[0].keys(from: .max).next == nil)
             #expect(try await caches[0].keys(from: .min).keys.sorted() == first.keys.sorted())
-            // Peers that have not registered a cache have nothing of it.
+            // Listing a cache that the other peers have not registered succeeds and finds no keys.
             let alone = peers[1].cache("alone", key: Int.self, value: String.self)
             #expect(try await all(alone).isEmpty)
         }
     }
 
-    @Test func whatIsKnownToBeMissingIsNotListed() async throws {
+    @Test func cachedAbsenceIsNotListed() async throws {
         try await withCluster(of: 1) { peers in
             let options = CacheOptions(absentFor: .seconds(60))
             let cache = peers[0].cache("c", key: Int.self, value: String.self, options: options) { $0 == 1 ? "v" : nil }
@@ -56,13 +57,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func strictCachesListWhatAQuorumHas() async throws {
+    @Test func strictCacheListsKeysThatAQuorumStores() async throws {
         try await withCluster(of: 4, configure: { $0.minimumPeers = 3 }) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)) }
             try await eventually("all vote") { peers.allSatisfy { $0.readiness.isReady } }
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
-            // One voter of three has missed a removal, and one a value.
+            // For key 299, one of the three voters misses a removal. For key 300, one misses a value.
             let core = caches[0].core, stamp = core.cluster.mint(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
                 let voters = core.cluster.table.routing.holders(core.hash(key.keyBytes), copies: 3)
@@ -81,8 +82,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whatever is held all the time comes at least once, while peers come and go.
-    @Test func nothingIsMissedWhilePeersComeAndGo() async throws {
+    /// A key that is stored for the whole duration of a listing appears at least once.
+    @Test func listingMissesNoKeyWhilePeersJoinAndLeave() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             for key in 0..<5_000 { try await caches[0].set(key, "v") }
@@ -113,7 +114,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func peersOfAnOlderVersionAreNamed() async throws {
+    @Test func listingThrowsIfAPeerIsIncompatibleOrUnreachable() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(300) }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             try await ScriptedPeer.join(peers[0], weight: 1, script: { _ in .unsupported }) { _, _ in

@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
-/// Whether misses are counted by their reason, and `explain` tells it. How many are named rightly is tested in `KeyPastTests`.
+/// Tests that misses are counted by reason and that `explain` reports the reason. `KeyPastTests` covers how accurate the reasons are.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MissReasonTests {
     private let clock = ManualClock()
 
@@ -48,8 +48,8 @@ import PeerCacheTestTraits
         try await expect(.evicted, of: cache, keys: 1000..<1200)
     }
 
-    /// Loads count under the reason, too, though a value is held again when they end.
-    @Test func aLoadDoesNotHideTheReason() async throws {
+    /// A miss that triggers a load is counted under its reason too, although the key has a value again when the load ends.
+    @Test func loadDoesNotHideTheMissReason() async throws {
         let cache = try CachePeer.alone(clock: clock).cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(10))) {
             "\($0)"
         }
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
         try await expect(.removed, of: cache, keys: 0..<20)
     }
 
-    @Test func whatCannotBeDecodedIsNamedSo() async throws {
+    @Test func decodingFailureCountsAsUndecodable() async throws {
         struct Broken: Error {}
         let isBroken = Lock(false)
         let codec = ValueCodec<String>(
@@ -75,8 +75,8 @@ import PeerCacheTestTraits
         try await expect(.undecodable, of: cache, keys: 0..<20)
     }
 
-    /// The owner says why, without a loader and in strict caches, too: nobody has died.
-    @Test func keysThatNobodyHeldAreNotLost() async throws {
+    /// No peer has died, so no miss may count as lost. This also applies to caches without a loader and to strict caches.
+    @Test func neverStoredKeysDoNotCountAsLost() async throws {
         let strict = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
             let plain = cluster.peers.map { $0.cache("plain", key: Int.self, value: String.self) }
@@ -94,8 +94,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Of keys that other peers own, too, and what only a killed peer held.
-    @Test func ownersTellTheirCallers() async throws {
+    /// Covers keys that other peers own, including keys whose only replica was killed.
+    @Test func ownerReportsMissReasonToCaller() async throws {
         try await withTestCluster(3, prepare: { _ = $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }) {
             cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }

@@ -7,6 +7,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests the journal in which a caller tracks its writes until they are replicated, so that it can replay them if the owner dies.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CallerJournalClusterTests {
     private func caches(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) async throws -> [Cache<Int, String>] {
         let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) }
@@ -14,7 +15,7 @@ import PeerCacheTestTraits
         return caches
     }
 
-    @Test func entriesGoWhenTheOwnersWritesHaveCopies() async throws {
+    @Test func entriesAreRemovedOnceWritesAreReplicated() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers)
             for key in 0..<300 { try await caches[0].set(key, "v") }
@@ -25,8 +26,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An owner acknowledges a write and dies before it has sent a copy; the next owner holds what was before.
-    @Test func theNextOwnerIsToldOfWhatTheLastOneAcknowledged() async throws {
+    /// The owner acknowledges a write and dies before replicating it, so the next owner still has the previous value.
+    @Test func acknowledgedWritesAreReplayedToTheNextOwner() async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
             let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
@@ -49,7 +50,7 @@ import PeerCacheTestTraits
                     let explanation = try await caches[0].explain(key)
                     guard explanation.owner == owner.id.description else { continue }
                     keys.append(key)
-                    // The holder has an older value, as a copy.
+                    // Give the replica an older value.
                     let holder = try #require(peers.first { $0.id == explanation.replicas.last })
                     let connection = try #require(PeerID(holder.id).flatMap { owner.connection(to: $0) })
                     try await apply(key, "old", Stamp(clock: written.clock - (1 << 16), origin: 1), over: connection)
@@ -66,8 +67,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An owner acknowledges a write that one of two other holders has, and dies. The next owner is the one that lacks it.
-    @Test func theNextOwnerFindsWhatAnotherHolderHasConfirmed() async throws {
+    /// The owner acknowledges a write that only one of the two other replicas has, and then dies. The other replica becomes the owner.
+    @Test func nextOwnerFindsWriteThatAnotherReplicaAcknowledged() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers, .init(copies: 3, ackedBy: 2, nearFor: .zero))
             let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
@@ -108,8 +109,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An owner that acknowledges writes and then says nothing more, for as long as the caller would wait.
-    @Test func aSilentOwnerDoesNotHoldUpTheOthers() async throws {
+    /// One owner acknowledges writes and then stays unresponsive for the caller's whole timeout.
+    @Test func unresponsiveOwnerDoesNotDelayEntriesOfOtherOwners() async throws {
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(60) }) { peers in
             let caches = try await caches(peers)
             let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
@@ -128,7 +129,7 @@ import PeerCacheTestTraits
                 }
                 let routing = peers[0].cluster.table.routing, hash = { caches[0].core.hash($0.keyBytes) } as (Int) -> UInt64
                 let its = try #require((0..<1_000).first { routing.owner(hash($0)) == silent.id })
-                // The copies of these are not at the silent one.
+                // The unresponsive peer is not a replica of these keys.
                 let theirs = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
                 try await caches[0].set(its, "v")
                 try await eventually("it is being asked") { silent.count(of: .readClock) > 0 }

@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What an application sees fail is counted, and says of which key.
+/// Tests that the errors an application sees are counted, and that their messages name the key.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct FailureCountTests {
     private struct Broken: Error {}
     private typealias Kind = ErrorKind
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
             let cache = caches[0]
             try await cache.expect("good", "good")
             #expect(errors(cache) == [:])
-            // Some are loaded here and throw `Broken`, some on the other peer.
+            // Some keys are loaded locally and throw `Broken`. The rest are loaded on the other peer.
             for number in 0..<20 { await #expect(throws: (any Error).self) { try await cache.get("bad \(number)") } }
             #expect(errors(cache) == [.loadFailed: 20])
             await #expect(throws: (any Error).self) { try await cache.getMany(["good", "bad"]) }
@@ -50,7 +50,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aCallerThatWasCancelledHasNotFailed() async throws {
+    @Test func cancellationIsNotCountedAsAnError() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("slow", key: Int.self, value: String.self) { _ -> String? in
                 try await ClusterClock.sleep(for: .seconds(60))
@@ -64,8 +64,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A loader that reads its own key waits for itself.
-    @Test func aLoadThatTimesOutNamesKeyAndTime() async throws {
+    /// The loader reads its own key, so it waits for itself until the load times out.
+    @Test func loadTimeoutErrorNamesKeyAndTimeout() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(nearFor: .zero, loadTimeout: .milliseconds(300))
             let own = Lock<[Cache<String, String>]>([])
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func keysInMessagesAreCutAndEscaped() {
+    @Test func keysInMessagesAreTruncatedAndEscaped() {
         func text(_ key: String) -> String { "\(KeyText(Array(key.utf8), isSecret: false))" }
         let long = String(repeating: "a", count: 63)
         #expect(text("user 7") == "\"user 7\"")

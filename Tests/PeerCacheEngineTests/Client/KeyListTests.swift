@@ -10,9 +10,9 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What `getMany` makes of the keys that it is given.
+/// Tests how `getMany` handles duplicate and ambiguous keys.
 @Suite(.simulated) struct KeyListTests {
-    /// Hands out two forms of its bytes, one after the other, which no key type should.
+    /// A misbehaving key type that calls the body of `withKeyBytes` twice, with different bytes each time.
     private struct TwoFaced: CacheKey {
         let number: Int
 
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whether or not the list knew how many would come.
+    /// The result is the same whether or not the list is given the number of keys in advance.
     @Test(arguments: Seeds.chosen(1...20)) func eachKeyIsListedOnce(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let secret = try #require(HashSecret((0..<192).map { UInt8($0) }))
@@ -43,8 +43,8 @@ import PeerCacheTestTraits
         #expect(sent == nil && distinct.count > WireLimits.keysMax || sent == distinct, "PEERCACHE_SEED=\(seed)")
     }
 
-    /// Swift holds both strings for equal; they are two keys.
-    @Test(arguments: [Duration.zero, .seconds(60)]) func noKeyGetsTheValueOfOneThatLooksAlike(nearFor: Duration) async throws {
+    /// Swift considers the two strings equal, but their bytes differ, so they are different cache keys.
+    @Test(arguments: [Duration.zero, .seconds(60)]) func getManyRejectsEqualKeysWithDifferentBytes(nearFor: Duration) async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("forms", key: String.self, value: [UInt8].self, options: .init(copies: 1, nearFor: nearFor))
             let keys = ["\u{e9}", "e\u{301}"]
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aKeyWithTwoFormsGetsNoOthersValue() async throws {
+    @Test func keyWithTwoEncodingsNeverGetsAnotherKeysValue() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("two-faced", key: TwoFaced.self, value: [UInt8].self)
             let keys = (0..<50).map(TwoFaced.init)

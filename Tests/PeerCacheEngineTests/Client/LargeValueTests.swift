@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// More bytes in large values at once than may be on their way to one peer, 2 MiB here: they wait for their turn.
+/// Tests that large values are queued when they exceed the limit on bytes in flight to one peer, which is 2 MiB here.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(3))) struct LargeValueTests {
     private static let bytes = 300_000
 
@@ -31,7 +31,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// All at the same time; the keys that did not come out as they should, with what came instead.
+    /// Runs `body` for all `ids` concurrently, and returns a description of each wrong result or error.
     private func wrong(_ ids: [Int], _ body: @escaping @Sendable (Int) async throws -> Bool) async -> [String] {
         await withTaskGroup(of: String?.self) { group in
             for id in ids {
@@ -46,7 +46,7 @@ import PeerCacheTestTraits
     @Test(arguments: [
         CacheOptions(copies: 1, nearFor: .zero), CacheOptions(copies: 2, nearFor: .zero), CacheOptions(copies: 3, readFrom: 2, ackedBy: 2),
     ])
-    func writesAndReadsWaitForTheirTurn(options: CacheOptions) async throws {
+    func largeWritesAndReadsAreQueued(options: CacheOptions) async throws {
         try await withCaches(options) { caches in
             let ids = Array(0..<30)
             for cache in caches {
@@ -63,7 +63,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// With a cache that holds none of `ids` itself, each of a megabyte.
+    /// Runs `body` with a peer that is not a replica of any of `ids`. Each value is one megabyte.
     private func withReader(_ body: (CachePeer, Cache<Int, [UInt8]>, _ ids: [Int]) async throws -> Void) async throws {
         try await withCluster(of: 4, configure: Self.configure) { peers in
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
@@ -80,16 +80,16 @@ import PeerCacheTestTraits
         }
     }
 
-    /// All of it takes longer than a voter is given to say what it knows: most reads were misses.
-    @Test func strictReadsWaitForTheirTurn() async throws {
+    /// Transferring all values takes longer than the timeout for a voter's response. The queued reads must not become misses.
+    @Test func largeStrictReadsAreQueued() async throws {
         try await withReader { _, cache, ids in
             let unread = await wrong((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
             #expect(unread == [])
         }
     }
 
-    /// What they had asked for was sent all the same, ahead of what others wait for.
-    @Test func strictReadsThatAreGivenUpAreCalledOff() async throws {
+    /// Otherwise, the values for the cancelled reads would still be sent, ahead of values that other callers are waiting for.
+    @Test func cancellingStrictReadsCancelsTheirRequests() async throws {
         try await withReader { peer, cache, ids in
             let reading = (0..<3000).map { number in Task { try await cache.get(ids[number % ids.count]) } }
             try await Task.sleep(for: .milliseconds(600))
@@ -100,15 +100,15 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func loadsWaitForTheirTurn() async throws {
+    @Test func largeLoadedValuesAreQueued() async throws {
         try await withCaches(CacheOptions(copies: 1, nearFor: .zero), loader: { self.value($0) }) { caches in
             let unread = await wrong(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
             #expect(unread == [])
         }
     }
 
-    /// Half of a value may have come when its caller gives up.
-    @Test func whatIsGivenUpTakesNoRoom() async throws {
+    /// A caller may cancel when only part of the value has arrived.
+    @Test func cancelledReadsReleaseTheirCapacity() async throws {
         try await withCaches(CacheOptions(copies: 1, nearFor: .zero)) { caches in
             let ids = Array(0..<20)
             for id in ids { try await caches[0].set(id, value(id)) }

@@ -39,7 +39,7 @@ import PeerCacheTestTraits
         return hasWaited.withLock { $0 }
     }
 
-    /// The owner stalls for less time than the connection needs to declare it silent, so only the call's deadline can end the read.
+    /// The stall is too short for the connection to declare the owner unresponsive, so only the call's deadline can end the read.
     @Test(arguments: [false, true]) func readGivesUpOnAnUnresponsiveOwner(isRetry: Bool) async throws {
         try await eventually("the read gives up") {
             let refuses = Lock(isRetry)

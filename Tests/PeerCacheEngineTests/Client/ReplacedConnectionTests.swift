@@ -7,6 +7,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests replication when a new connection has replaced an older one to the same peer.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ReplacedConnectionTests {
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
@@ -18,7 +19,7 @@ import PeerCacheTestTraits
             let (owner, replica) = (cluster.peers[0].cluster, cluster.peers[1].cluster), rows = Self.rows(cluster.peers[1])
             let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.core.hash($0.keyBytes)) })
             let current = try #require(owner.directory.connection(to: replica.me))
-            // It never sends anything.
+            // This connection never sends anything.
             let replaced = PeerConnection(
                 id: .max, record: current.record, channel: current.channel, sealer: nil, usesTLS: false, clock: owner.clock,
                 limits: ConnectionLimits())

@@ -12,14 +12,14 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Reads of values that only silent peers have.
+/// Tests reads of values whose replicas are all unresponsive.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct UnreachableTests {
     private func outcome(_ read: () async throws -> String?) async -> String {
         do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
     }
 
-    /// The owner stays a member: if it were replaced, its successor would know that the values are lost.
-    @Test func sessionsAreNotTakenForMissing() async throws {
+    /// The owner remains a member in this test, because a successor would know that the values are lost and report a miss.
+    @Test func unreachableOwnerIsNotAMissWithThrowsIfUnreachable() async throws {
         try await runAlone(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
             func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
                 let options = CacheOptions(copies: 1, nearFor: .zero, loadTimeout: .milliseconds(100), throwsIfUnreachable: throwing)
@@ -48,7 +48,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func anOwnerThatStopsHasNotSaidThatTheValueIsMissing() async throws {
+    @Test func ownerThatIsShuttingDownIsNotAMiss() async throws {
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
             let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
@@ -58,8 +58,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// It owns all keys, and has none of their values.
-    @Test func aPeerThatSearchesDoesNotKnowWhatIsMissing() async throws {
+    /// A peer that is still discovering the cluster owns all keys but has none of their values.
+    @Test func peerThatHasNotJoinedDoesNotReportMisses() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(50) })
         let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
         peer.cluster.life.enter(.searching(peer.transport, waitingEnds: nil))
@@ -69,8 +69,8 @@ import PeerCacheTestTraits
         #expect(await outcome { try await sessions.getIfPresent(1) } == "peerUnreachable")
     }
 
-    /// As a storage for sessions does that is made while its peer runs.
-    @Test func aCacheThatOthersHaveIntroducedThrowsToo() async throws {
+    /// Another peer announces the cache first, as can happen to a session store that is created while its peer is running.
+    @Test func throwsIfUnreachableAppliesToCacheAnnouncedByAnotherPeer() async throws {
         try await withTestCluster(2) { cluster in
             let options = CacheOptions(throwsIfUnreachable: true)
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
@@ -79,8 +79,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// On a busy machine such answers took all the time that was left.
-    @Test func claimsWhoseAskersHaveGivenUpAreNotAnswered() async throws {
+    /// On a busy machine, answering expired requests could use up the time that the current ones have left.
+    @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()
             let peer = cluster.peers[0], asker = cluster.peers[1].cluster.me

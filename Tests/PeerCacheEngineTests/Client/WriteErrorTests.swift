@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Errors of writes tell the truth: `.indeterminate` once the owner may have the write, another code while it cannot.
+/// Tests that a failed write throws `.indeterminate` if the owner may have applied it, and another code if it cannot have.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct WriteErrorTests {
     private func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
@@ -20,14 +20,14 @@ import PeerCacheTestTraits
         try await expectError(code) { try await cache.remove(1) }
     }
 
-    /// Lets a peer believe that another one, which nobody is connected to, owns everything.
+    /// Publishes a placement in which a nonexistent peer owns all keys.
     private func giveEverythingToAGhost(_ core: Cluster) throws {
         let ghost = PlacementMember(id: PeerID(high: 1, low: 1))
         let placement = try Placement.build(members: [ghost], digest: 0x6057, ranks: 1)
         core.table.publish(Routing(placement: placement, me: core.me, view: core.table.routing.view))
     }
 
-    /// A peer that holds nothing, and the owner of everything, which answers by the script.
+    /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys.
     private func withOwner(
         requestTimeout: Duration, script: @escaping ScriptedPeer.Script = { _ in nil },
         _ body: (Cluster, Cache<Int, String>, ScriptedPeer, PeerConnection) async throws -> Void
@@ -43,26 +43,26 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func withoutAConnectionNothingWasSent() async throws {
-        // Not run, so that no member list comes in between.
+    @Test func writeWithoutConnectionThrowsPeerUnreachable() async throws {
+        // The peer is not run, so that no membership update replaces the test's placement.
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(30) })
         peer.cluster.life.enter(.running(peer.transport))
         let cache = cache(peer)
         try giveEverythingToAGhost(peer.cluster)
         try await expectBoth(.peerUnreachable, cache)
-        // Nor when nobody owns the key.
+        // The same error is thrown if the key has no owner.
         peer.cluster.table.publish(Routing(placement: .empty, me: peer.cluster.me, view: nil))
         try await expectBoth(.peerUnreachable, cache)
     }
 
-    @Test func anOwnerThatDoesNotAnswerMayHaveWritten() async throws {
+    @Test func unansweredWriteIsIndeterminate() async throws {
         try await withOwner(requestTimeout: .milliseconds(100)) { _, cache, owner, _ in
             try await expectBoth(.indeterminate, cache)
             try await eventually("it has both") { owner.count(of: .set) == 1 && owner.count(of: .remove) == 1 }
         }
     }
 
-    @Test func anOwnerThatHangsUpMayHaveWritten() async throws {
+    @Test func writeIsIndeterminateIfOwnerClosesConnection() async throws {
         try await withOwner(requestTimeout: .milliseconds(500)) { _, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
             try await eventually("it has the write") { owner.count(of: .set) == 1 }
@@ -71,10 +71,10 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The keys are sent once more alone, and nothing of that second attempt arrives.
-    @Test func anOwnerThatDoesNotAnswerMayHaveWrittenMany() async throws {
+    /// The keys are retried individually, and none of the retries reaches an owner.
+    @Test func unansweredSetManyIsIndeterminate() async throws {
         try await withOwner(requestTimeout: .milliseconds(500)) { core, cache, owner, _ in
-            // More than the first request takes.
+            // These values do not fit in one request.
             let values = Dictionary(uniqueKeysWithValues: (0..<100).map { ($0, String(repeating: "v", count: 10_000)) })
             let write = Task { try await cache.setMany(values) }
             try await eventually("it has the write") { owner.count(of: .setMany) == 1 }
@@ -83,8 +83,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Nobody keeps a value that is over when it comes, and nobody needs to.
-    @Test func aValueWithoutTimeToLiveIsConfirmed() async throws {
+    /// No replica stores a value that has already expired on arrival, but the write must still succeed.
+    @Test func writeWithZeroTTLIsAcknowledged() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
             let caches = peers.map { $0.cache("confirmed", key: Int.self, value: String.self, options: options) }
@@ -96,8 +96,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The store counts in ticks, so a value may be over before its time to live is.
-    @Test func aValueThatIsAboutToEndIsConfirmed() async throws {
+    /// The store measures time in ticks, so a value may expire slightly before its time to live has elapsed.
+    @Test func writeThatIsAboutToExpireIsAcknowledged() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
             let caches = peers.map { $0.cache("confirmed", key: Int.self, value: Int.self, options: options) }
@@ -115,8 +115,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The connection to an owner that was killed has ended, and is still in the directory.
-    @Test func aConnectionThatHasEndedIsNoWayToTheOwner() async throws {
+    /// The connection to a killed owner can be closed but still listed in the directory.
+    @Test func writeIsRetriedIfConnectionIsAlreadyClosed() async throws {
         try await withOwner(requestTimeout: .seconds(20), script: { $0 == .look ? .absent : .ok }) { core, cache, owner, _ in
             let writes: [@Sendable () async throws -> Void] = [
                 { try await cache.set(1, "v") }, { try await cache.remove(1) }, { try await cache.update(1) { $0 = "v" } },
@@ -133,8 +133,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A first attempt that was sent and not answered outweighs what becomes of the second.
-    @Test func aSecondAttemptThatCannotBeSentDoesNotUndoTheFirst() async throws {
+    /// The first attempt was sent and not answered, so it may have been applied whatever happens to the retry.
+    @Test func writeStaysIndeterminateIfRetryCannotBeSent() async throws {
         try await withOwner(requestTimeout: .seconds(2)) { core, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
             try await eventually("it has the write") { owner.count(of: .set) == 1 }
@@ -145,19 +145,19 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner's own word that it did nothing is believed.
+    /// If the owner reports that it did not apply the write, the error is not `.indeterminate`.
     @Test(arguments: [
         (ResponseStatus.overloaded, PeerCacheError.Code.overloaded), (.valueTooLarge, .valueTooLarge), (.shuttingDown, .shuttingDown),
         (.incompatible, .incompatibleCache), (.timedOut, .indeterminate), (.notOwner, .peerUnreachable),
         (.tooLate, .peerUnreachable),
-    ]) func refusalsKeepTheirMeaning(status: ResponseStatus, code: PeerCacheError.Code) async throws {
-        // For so long a write looks for another owner.
+    ]) func responseStatusMapsToErrorCode(status: ResponseStatus, code: PeerCacheError.Code) async throws {
+        // After `.notOwner`, a write looks for another owner until the timeout, so keep the timeout short.
         let timeout = Duration.seconds(status == .notOwner ? 1 : 20)
         try await withOwner(requestTimeout: timeout, script: { _ in status }) { _, cache, _, _ in try await expectBoth(code, cache) }
     }
 
-    /// The owner's clock may be ahead: its answer sets ours right, so that it takes the next attempt.
-    @Test func whatCameTooLateIsAskedAgain() async throws {
+    /// The owner's clock may be ahead. Its response advances the caller's clock, so the owner accepts the retry.
+    @Test func writeRejectedAsTooLateIsRetried() async throws {
         let answers = Lock<[ResponseStatus]>([])
         let script: ScriptedPeer.Script = { _ in answers.withLock { $0.popLast() } }
         try await withOwner(requestTimeout: .seconds(20), script: script) { _, cache, owner, _ in
@@ -170,8 +170,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The caller owns the key and waits for copies that do not come: it may be read here, and it may be lost.
-    @Test func tooFewCopiesInTimeAreIndeterminate() async throws {
+    /// The caller owns the key and its replica never acknowledges. The write is visible locally, but it could still be lost.
+    @Test func writeWithTooFewAcknowledgementsIsIndeterminate() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(100) }) { peers in
             try await ScriptedPeer.join(peers[0], weight: 1) { holder, _ in
                 let core = peers[0].cluster

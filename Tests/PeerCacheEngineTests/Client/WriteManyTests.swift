@@ -5,17 +5,18 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests `setMany` and `removeMany`.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct WriteManyTests {
     private static let keys = Array(0..<3_000)
 
-    @Test(arguments: [1, 2]) func allPeersReadWhatWasWritten(copies: Int) async throws {
+    @Test(arguments: [1, 2]) func batchWritesAreVisibleOnAllPeers(copies: Int) async throws {
         try await withTestCluster(3) { cluster in
             let options = CacheOptions(ttl: .seconds(600), copies: copies)
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
             try await cluster.settle()
             let requests = cluster.peers[0].cluster.counters.value(.peerRequests)
             try await caches[0].setMany(Dictionary(uniqueKeysWithValues: Self.keys.map { ($0, "v\($0)") }))
-            // Own keys wait for a copy; the others need a few requests to each owner.
+            // With replicas, local keys wait for replication. Without them, the batch needs only a few requests per owner.
             if copies == 1 { #expect(cluster.peers[0].cluster.counters.value(.peerRequests) - requests < 20) }
             for cache in caches {
                 let found = try await cache.getMany(Self.keys)
@@ -33,13 +34,13 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Several times what a connection queues.
-    @Test func manyBytesDropNoCopies() async throws {
+    /// The batch is several times larger than the send queue of a connection.
+    @Test func largeBatchDropsNoReplicatedWrites() async throws {
         try await withTestCluster(2, configure: { ($0.memory, $0.limits.valueBytesMax) = (.megabytes(32), 100_000) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
             try await cluster.settle()
             let value = [UInt8](repeating: 1, count: 10_000), errors = cluster.peers[0].cluster.counters.value(.peerErrors)
-            // The values wait in the connection meanwhile.
+            // While the peer is paused, the values queue up in the connection.
             try await cluster.pause(cluster.peers[1])
             async let written: Void = caches[0].setMany(Dictionary(uniqueKeysWithValues: (0..<1_600).map { ($0, value) }))
             try await eventually("a call to it fails") { cluster.peers[0].cluster.counters.value(.peerErrors) > errors }
@@ -50,7 +51,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An owner that cannot take many at once leaves them to be sent alone.
+    /// Strict caches have no batch write, so each key is written individually.
     @Test func strictCachesWriteOneByOne() async throws {
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
@@ -69,8 +70,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// As with `set`: what is older is removed, as it would be read as if it were current.
-    @Test func aValueThatIsTooLongIsRefused() async throws {
+    /// As with `set`, the previous value is removed, because readers would otherwise take it for the current one.
+    @Test func oversizedValueIsRejectedAndRemovesPreviousValue() async throws {
         try await withTestCluster(1, configure: { $0.memory = .megabytes(8) }) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: [UInt8].self)
             try await cache.set(2, [1])

@@ -7,11 +7,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// `invalidate` while owners do not answer.
+/// Tests `invalidate` while owners are unresponsive.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct InvalidateTests {
     private static let keys = Array(0..<60)
 
-    /// Caches whose loader reads a database, of which all rows have the same value.
+    /// Returns a cache on each peer. The loader returns the value of `database` for every key.
     private func caches(_ cluster: TestCluster, _ database: Row) -> [Cache<Int, String>] {
         cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) { _ in database.value } }
     }
@@ -24,7 +24,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatNoOwnerConfirmsIsRepeated() async throws {
+    @Test func invalidateRetriesUntilOwnerAcknowledges() async throws {
         let database = Row()
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let caches = caches(cluster, database)
@@ -48,7 +48,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func tagsAreRepeatedToo() async throws {
+    @Test func tagInvalidationRetriesUntilMembersAcknowledge() async throws {
         let database = Row()
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let caches = caches(cluster, database)
@@ -66,8 +66,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Too many to be remembered one by one: their cache is emptied.
-    @Test func tooManyKeysEmptyTheCache() async throws {
+    /// If there are too many pending keys to track individually, the whole cache is cleared.
+    @Test func tooManyPendingKeysClearTheCache() async throws {
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core
             try await cache.set(1, "old")
@@ -80,8 +80,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Of a removal without a version its holders keep a floor only. That confirms it.
-    @Test func versionedCachesConfirmIt() async throws {
+    /// For a removal without a version, replicas only raise their eviction watermark. That counts as an acknowledgement.
+    @Test func invalidateIsAcknowledgedInVersionedCache() async throws {
         try await withTestCluster(3) { cluster in
             let codec = ValueCodec<[UInt8]>.json.versioned { _ in 1 }
             let caches = cluster.peers.map {
@@ -98,8 +98,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What was invalidated again while it was being repeated, or after a write had begun, is not forgotten with that.
-    @Test func laterOnesAreNotForgotten() async throws {
+    /// If a key is invalidated again after a retry or a write has begun, the new invalidation stays pending when that operation ends.
+    @Test func laterInvalidationStaysPending() async throws {
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), core = cache.core, key = core.key(1.keyBytes)
             let invalidations = PendingRemovals(

@@ -92,7 +92,7 @@ import PeerCacheTestTraits
     }
 
     /// The rounds of a removal share one deadline, and the members that answer get the removal within it.
-    @Test func unresponsiveMemberDoesNotKeepTheRemovalFromOthers() async throws {
+    @Test func unresponsiveMemberDoesNotBlockRemovalAtOtherMembers() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
             try await cluster.settle()

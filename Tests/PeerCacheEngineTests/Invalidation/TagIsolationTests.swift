@@ -120,7 +120,7 @@ import PeerCacheTestTraits
             try await cluster.settle()
             for key in Self.keys { try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : []) }
             try await cluster.divide([cluster.peers[2]])
-            // The peers note the absence with their next tick.
+            // The peers record the member's absence on their next tick.
             try await ClusterClock.sleep(for: .milliseconds(500))
             try await caches[0].removeAll(tagged: "red")
             try await others[0].removeAll(taggedAnyOf: names("other", laterRemovals))

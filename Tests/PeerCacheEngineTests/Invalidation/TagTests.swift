@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Removing by tag: what has the tag is gone on all peers, and nothing else.
+/// Tests that removing by tag removes the tagged values on all peers, and no other values.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TagTests {
     private func options(_ kind: LoadingFixture.Kind) -> CacheOptions {
         kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(nearFor: .seconds(60))
@@ -20,15 +20,15 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func whatHasTheTagIsGoneEverywhere(kind: LoadingFixture.Kind) async throws {
+    @Test(arguments: LoadingFixture.Kind.allCases) func removeAllTaggedRemovesValuesOnAllPeers(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind) { _, caches in
             let tags = [["red"], ["red", "large"], ["large"], []]
             for key in 0..<80 { try await caches[key % caches.count].set(key, "v\(key)", tags: tags[key % 4]) }
-            // Near copies are made.
+            // Populate the near caches.
             for cache in caches { for key in 0..<80 { try await cache.expect(key, "v\(key)") } }
             try await caches[1].removeAll(tagged: "red")
             for cache in caches { for key in 0..<80 { try await cache.expect(key, key % 4 < 2 ? nil : "v\(key)") } }
-            // What is written after that stays, also with the tag.
+            // Values written after the removal are kept, even if they have the tag.
             for key in 0..<80 { try await caches[0].set(key, "new", tags: tags[key % 4]) }
             for cache in caches { for key in 0..<80 { try await cache.expect(key, "new") } }
             try await caches[0].removeAll(tagged: "small")
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Values that travel in chunks.
+    /// These values are large enough to be sent in chunks.
     @Test(arguments: LoadingFixture.Kind.allCases) func largeValuesHaveTags(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind) { _, caches in
             let long = String(repeating: "long", count: 100_000)
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// By changes in place, and by peers that come and go.
+    /// Tags survive `update`, `touch`, and the handoffs when a peer joins and leaves.
     @Test func valuesKeepTheirTags() async throws {
         try await withCluster(of: 2) { peers in
             func cache(_ peer: CachePeer) -> Cache<Int, String> {
@@ -76,8 +76,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whoever joins after a removal must not bring back what another peer still holds in memory.
-    @Test func newcomersKnowWhatWasRemoved() async throws {
+    /// A peer that joins after a removal must not restore values that another peer still has in memory.
+    @Test func joiningPeerLearnsEarlierTagRemovals() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             for key in 0..<100 { try await caches[0].set(key, "v", tags: ["t"]) }
@@ -93,7 +93,7 @@ import PeerCacheTestTraits
 
     // MARK: Loaders
 
-    /// A loader whose answer a test chooses, and that waits for it.
+    /// A data source whose loads wait until the test provides a value.
     private final class Source: Sendable {
         private let state = Lock<(value: String?, loads: Int)>((nil, 0))
 
@@ -112,7 +112,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func loadThatARemovalOvertakesIsNeitherStoredNorReturnedToLaterReaders(
+    @Test(arguments: LoadingFixture.Kind.allCases) func loadThatRacesWithTagRemovalIsNotStoredOrReturnedToLaterReaders(
         kind: LoadingFixture.Kind
     ) async throws {
         let source = Source()
@@ -127,7 +127,7 @@ import PeerCacheTestTraits
                 async let early = caches[0].get(key)
                 try await eventually("it loads") { source.loads == before + 1 }
                 try await caches[1].removeAll(tagged: "t")
-                // This reader may have the new value only.
+                // This read starts after the removal, so it must get the result of a new load.
                 let waits = sharedWaits(caches)
                 async let late = caches[1].get(key)
                 try await eventually("it joins the load") { sharedWaits(caches) == waits + 1 }
@@ -148,7 +148,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func loadersOfCallersGiveTags() async throws {
+    @Test func getOrLoadClosureCanSetTags() async throws {
         try await withCaches(.fast) { _, caches in
             for key in 0..<20 {
                 #expect(try await caches[key % 2].getOrLoad(key) { _ in Loaded("v", tags: ["t"]) } == "v")
@@ -161,12 +161,12 @@ import PeerCacheTestTraits
 
     // MARK: Errors
 
-    @Test func setRefusesTooManyTags() async throws {
+    @Test func setRejectsTooManyTags() async throws {
         try await withCaches(.fast) { _, caches in
             let tags = (0..<193).map { "tag \($0)" }
             let error = try await expectError(.invalidConfiguration) { try await caches[0].set(1, "v", tags: tags) }
             #expect(error?.message.contains("193 tags") == true)
-            // Twice the same is one.
+            // Duplicate tags count once.
             try await caches[0].set(1, "v", tags: Array(tags.dropLast()) + tags.dropLast())
             try await caches[1].expect(1, "v")
             for tag in ["tag 0", "tag 191"] {

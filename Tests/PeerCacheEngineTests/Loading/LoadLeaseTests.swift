@@ -6,9 +6,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What a loader brings is stored under the lease it began with, or not at all (`Protocol.md, "Loads"`).
+/// Tests that a loaded value is stored under the lease its load began with, or not at all (`Protocol.md, "Loads"`).
 @Suite(.simulated, .timeLimit(.minutes(2))) struct LoadLeaseTests {
-    /// Calls of the loader in their order; each is held back until it is given its value.
+    /// A loader that records its calls in order, and suspends each call until the test provides its value.
     private final class ManualLoader: Sendable {
         private let state = Lock<(calls: [Int], values: [Int: String])>(([], [:]))
 
@@ -29,8 +29,8 @@ import PeerCacheTestTraits
     }
     private let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(300))
 
-    /// Another peer may have owned the key, written it and gone while the loader ran.
-    @Test func aLoadThatOutlivesItsPlacementIsForItsWaitersOnly() async throws {
+    /// While the loader was running, another peer could have owned the key, written it and left.
+    @Test func loadThatOutlivesItsPlacementIsReturnedButNotStored() async throws {
         let keys = 0..<40
         let mayReturn = Lock(false), isOld = Lock(true), loads = Lock((old: 0, new: 0))
         let loader: @Sendable (Int) async throws -> String? = { id in
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
                 try await eventually("two members") {
                     (peers + [peer]).allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
                 }
-                // Both owners load for themselves: a peer that joined the old load would wait with it.
+                // Both owners start new loads. A read that joined an old load would block here.
                 for id in keys.prefix(20) { try await (id % 2 == 0 ? first : second).expect(id, "new \(id)") }
                 #expect(loads.withLock { $0.new } == 20)
                 mayReturn.withLock { $0 = true }
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
                     let value = try await waiter.value
                     #expect(value == "old \(id)")
                 }
-                // Both peers may hold any key, and neither holds what the old loads brought.
+                // Either peer may be a replica of any key, and neither has stored a result of the old loads.
                 for id in keys { for cache in [first, second] { #expect(cache.peek(id)?.hasPrefix("old") != true) } }
                 for id in keys.suffix(20) { try await second.expect(id, "new \(id)") }
             }
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
         #expect(loads.withLock { $0.old } == keys.count && loads.withLock { $0.new } == keys.count)
     }
 
-    /// The key has another owner since the miss. A cache without a loader must not say that there is no value.
+    /// The key's owner has changed since the miss. The former owner has no loader, but must not report that the key has no value.
     @Test func loadAtFormerOwnerIsRedirected() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
@@ -86,8 +86,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What a deploy or a popular page brings: none of the callers is refused, wherever the key lives.
-    @Test func aHerdOfColdReadsWaitsForItsLoads() async throws {
+    /// A deploy or a popular page causes such a burst. No read is rejected, whichever peer owns the key.
+    @Test func burstOfColdReadsWaitsForItsLoads() async throws {
         let loads = Lock<[CheckedContinuation<Void, Never>]>([])
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
@@ -113,7 +113,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aLoadAfterARemovalHasALeaseOfItsOwnAndIsStored() async throws {
+    @Test func loadAfterRemovalGetsNewLeaseAndIsStored() async throws {
         try await withCluster(of: 2) { peers in
             let loads = Lock(0)
             let caches = peers.map { peer in
@@ -131,7 +131,7 @@ import PeerCacheTestTraits
                 let stored = try await caches[1].explain(id)
                 try await caches[1].remove(id)
                 try await caches[1].expect(id, "load \(before + 2) of \(id)")
-                // Stored: nobody loads again.
+                // The value was stored, so no peer loads it again.
                 for cache in caches { try await cache.expect(id, "load \(before + 2) of \(id)") }
                 let again = try await caches[0].explain(id)
                 #expect(stored.isHeld && again.isHeld && again.stamp != stored.stamp)
@@ -139,8 +139,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whichever of two loads around a removal ends first, only the later one counts.
-    @Test(arguments: [[0, 1], [1, 0]]) func ofTwoLoadsAroundARemovalTheLaterIsStored(order: [Int]) async throws {
+    /// One load starts before a removal and one after it. Only the second is stored, whichever finishes first.
+    @Test(arguments: [[0, 1], [1, 0]]) func onlyLoadStartedAfterRemovalIsStored(order: [Int]) async throws {
         let loader = ManualLoader()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
@@ -156,7 +156,7 @@ import PeerCacheTestTraits
                 loader.give(values[index], to: index)
                 let value = try await waiters[index].value
                 #expect(value == values[index])
-                // A caller between the two ends joins what still runs, or reads what is stored.
+                // A read that starts after only one load has finished joins the remaining load or gets the stored value.
                 if index == order[0], index == 0 {
                     let third = Task { try await caches[1].get(1) }
                     try await eventually("it joins") { peers.contains { $0.snapshot().caches["c"]?.coalescedWaits == 1 } }

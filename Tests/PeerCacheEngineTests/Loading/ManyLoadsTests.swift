@@ -5,9 +5,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// `getMany` of keys that nobody holds.
+/// Tests `getMany` with keys that are not cached and must be loaded.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ManyLoadsTests {
-    /// Counts how many run at a time.
+    /// Counts loads, both in total and at peak concurrency.
     private final class Gauge: Sendable {
         private let state = Lock((running: 0, most: 0, all: 0))
         var most: Int { state.withLock { $0.most } }
@@ -37,8 +37,8 @@ import PeerCacheTestTraits
         return (caches, gauges)
     }
 
-    /// Each process has a pool of connections to its database: a load that waits for one longer than `loadTimeout` fails.
-    @Test func everyOwnerLoadsAStatedNumberAtATime() async throws {
+    /// Each process has a limited pool of database connections, and a load fails if it waits for one longer than `loadTimeout`.
+    @Test func eachOwnerLimitsConcurrentLoads() async throws {
         try await withCluster(of: 3) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<9000)
@@ -48,8 +48,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// With 8,192 by default, 60,000 keys were too many.
-    @Test func aCallGoesOnWithAsManyLoadsAsThereIsRoomFor() async throws {
+    /// A call may have more keys than `loadsMax`, for example 60,000 keys with the default of 8,192.
+    @Test func getManyStaysWithinLoadsMax() async throws {
         try await withCluster(of: 2, configure: { $0.limits.loadsMax = 5 }) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<500)
@@ -59,10 +59,10 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner answers with what it has before the caller's patience ends, and is asked for the rest.
+    /// The owner sends a partial result before the request times out, and the caller then requests the remaining keys.
     @Test func loadsMayTakeLongerThanOneRequest() async throws {
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(3) }) { peers in
-            let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3))  // the caller waits for 4 s
+            let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(3))  // The caller waits for 4 s.
             let (caches, gauges) = caches(peers, options) { _ in try await ClusterClock.sleep(for: .milliseconds(700)) }
             let found = try await caches[0].getMany(0..<800)
             #expect(found.count == 800)
@@ -70,8 +70,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What was not begun is not loaded, either.
-    @Test func aCallerThatGivesUpLeavesNoLoadsBehind() async throws {
+    /// Loads that have not started by the time of the cancellation never start.
+    @Test func cancellingGetManyCancelsItsLoads() async throws {
         try await withCluster(of: 2) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .seconds(1)) }
             let call = Task { try await caches[0].getMany(0..<3000) }

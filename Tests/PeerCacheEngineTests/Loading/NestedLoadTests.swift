@@ -175,7 +175,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aBatchLoaderReadsItsOwnCacheThroughAnotherOne() async throws {
+    @Test func batchLoaderReadsItsOwnCacheThroughAnotherCache() async throws {
         let peer = try CachePeer.alone(), own = Lock<Cache<Int, String>?>(nil)
         let aliases = peer.cache("aliases", key: Int.self, value: String.self) { try await own.withLock { $0 }?.get($0) }
         let cache = paths(on: peer, .init(loadTimeout: .seconds(5))) { try await aliases.getMany($1) }
@@ -216,7 +216,7 @@ import PeerCacheTestTraits
         withExtendedLifetime(peer) {}
     }
 
-    @Test func aLongChainSharesABatch() async throws {
+    @Test func longDependencyChainSharesABatch() async throws {
         let peer = try CachePeer.alone(), own = Lock<Cache<Int, String>?>(nil)
         let cache = peer.cache("thread", key: Int.self, value: String.self, codec: .utf8, batch: 100) { ids in
             let cache = try #require(own.withLock { $0 })
@@ -229,7 +229,7 @@ import PeerCacheTestTraits
         withExtendedLifetime(peer) {}
     }
 
-    @Test func aKeyThatDependsOnItselfTimesOut() async throws {
+    @Test func keyThatDependsOnItselfTimesOut() async throws {
         let peer = try CachePeer.alone(), calls = Lock(0)
         let cache = paths(on: peer, .init(loadTimeout: .milliseconds(500))) { cache, _ in
             calls.withLock { $0 += 1 }

@@ -5,9 +5,10 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
+/// Tests registering a cache again while it is in use.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct ReregisteredCacheTests {
-    /// A cache of plain bytes gets its types while a caller loads one of its keys. Whoever waits for that load is still told when it takes too long.
-    @Test func loadsOfBeforeEndInTime() async throws {
+    /// An untyped cache is registered with types while a caller is loading one of its keys. Waiters for that load must still time out.
+    @Test func loadStartedBeforeReregistrationTimesOut() async throws {
         try await withTestCluster(1) { cluster in
             let peer = cluster.peers[0]
             var options = CacheOptions()

@@ -7,12 +7,12 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What a read returns while the loader delivers, is slow, fails, or is not there: the table of `Loading.md`.
+/// Tests what a read returns when the loader succeeds, is slow, fails or is missing, following the table in `Loading.md`.
 @Suite(.simulated) struct StaleTests {
     typealias Fixture = LoadingFixture
     typealias Kind = LoadingFixture.Kind
 
-    @Test(arguments: Kind.allCases) func aFreshValueIsTheAnswerWhateverTheLoaderDoes(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func freshValueIsReturnedWithoutLoading(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
             fixture.hold("fresh", since: 30)
             for answer in [TestSource.Answer.value("new"), .failure, .silence] {
@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func anExpiredValueStandsInForALoaderThatFails(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func staleValueIsServedIfLoaderFails(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
             for key in 0..<10 { fixture.hold("old", key, since: 90) }
             fixture.source.answers(.value("new"))
@@ -31,14 +31,14 @@ import PeerCacheTestTraits
             fixture.source.answers(.failure)
             let before = fixture.source.loads
             for _ in 0..<3 { try await fixture.expect("old") }
-            // The machine may be slow: each pause of a second allows one more load.
+            // The backoff lasts one second, so a slow machine may see more than one load.
             #expect(fixture.source.loads - before <= 3, "it is left alone for a while")
             let many = try await fixture.caches[0].getMany(1..<10)
             #expect(many.count == 9 && many.allSatisfy { $0.value == "old" })
             #expect(fixture.caches.reduce(0) { $0 + $1.core.counters.value(.expiredHits) } >= 9)
             fixture.hold("older still", 20, since: 121)
             await fixture.expectFailure(20)
-            // What was removed does not stand in.
+            // A removed value is never served stale.
             try await fixture.caches[1].remove(1)
             await fixture.expectFailure()
             try await fixture.caches[0].removeAll()
@@ -48,8 +48,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The pause after a failure does not make a value last longer.
-    @Test(arguments: Kind.allCases) func theLastAnswerComesAtTheEndOfStaleFor(kind: Kind) async throws {
+    /// The backoff after a failed load does not extend the stale window.
+    @Test(arguments: Kind.allCases) func staleValueIsNotServedAfterStaleFor(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
             fixture.source.answers(.failure)
             fixture.hold("old", since: 118)
@@ -64,18 +64,18 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func aSlowLoaderIsNotWaitedFor(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func staleValueIsServedAfterSoftTimeout(kind: Kind) async throws {
         try await Fixture.with(kind, { $0.softTimeout = .milliseconds(20) }) { fixture in
             fixture.source.answers(.silence)
             fixture.hold("old", since: 90)
             for _ in 0..<3 { try await fixture.expect("old") }
             #expect(fixture.source.loads == 1, "one load runs for all")
-            // All readers have gone. The load still ends and is stored.
+            // All reads have returned, but the load still completes and its result is stored.
             fixture.source.answers(.value("new"))
             try await eventually("it is stored") { try await fixture.caches[0].get(1) == "new" }
             try await fixture.expect("new")
             #expect(fixture.source.loads == 1)
-            // Nothing is held: the loader is waited for.
+            // Without a stale value, the read waits for the loader.
             fixture.source.answers(.silence)
             let reader = Task { try await fixture.caches[0].get(2) }
             try await eventually("it loads") { fixture.source.loads == 2 }
@@ -85,8 +85,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A removal comes while the loader runs that its readers did not wait for.
-    @Test(arguments: Kind.allCases) func aRemovalMakesARunningRefreshVoid(kind: Kind) async throws {
+    /// The key is removed while a load continues in the background, after its readers got the stale value.
+    @Test(arguments: Kind.allCases) func removalDiscardsResultOfRunningRefresh(kind: Kind) async throws {
         try await Fixture.with(kind, { $0.softTimeout = .zero }) { fixture in
             fixture.source.answers(.silence)
             fixture.hold("old", since: 90)
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func aValueIsLoadedAgainBeforeItExpires(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func valueIsRefreshedBeforeItExpires(kind: Kind) async throws {
         try await Fixture.with(kind, { ($0.refreshAt, $0.staleFor) = (0.5, .zero) }) { fixture in
             fixture.source.answers(.silence)
             fixture.hold("fresh", since: 50)
@@ -112,20 +112,20 @@ import PeerCacheTestTraits
             fixture.source.answers(.value("new"))
             try await eventually("it is replaced") { try await fixture.caches[0].get(1) == "new" }
             #expect(fixture.source.loads == 1)
-            // It fails: the value stays, and the loader is left alone.
+            // If the refresh fails, the value is kept and further refreshes back off.
             fixture.source.answers(.failure)
             fixture.hold("fresh", 2, since: 50)
             for _ in 0..<20 { try await fixture.expect("fresh", 2) }
             try await eventually("it was tried") { fixture.source.loads > 1 }
             #expect(fixture.source.loads < 10)
-            // The source has it no more.
+            // If the data source no longer has the value, the refresh removes it.
             fixture.source.answers(.value(nil))
             fixture.hold("gone", 3, since: 50)
             try await eventually("it is removed") { try await fixture.caches[0].get(3) == nil }
         }
     }
 
-    @Test(arguments: Kind.allCases) func thatThereIsNoValueIsRemembered(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func absenceIsCached(kind: Kind) async throws {
         try await Fixture.with(kind, { $0.absentFor = .seconds(60) }) { fixture in
             try await fixture.expect(nil)
             fixture.source.answers(.failure)
@@ -136,7 +136,7 @@ import PeerCacheTestTraits
             try await fixture.expect("new")
             try await fixture.caches[1].remove(1)
             await fixture.expectFailure()
-            // A loader's nil removes what is held.
+            // If the loader returns `nil`, the stale value is removed.
             fixture.source.answers(.value(nil))
             fixture.hold("old", 2, since: 90)
             try await fixture.expect(nil, 2)
@@ -145,7 +145,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func withoutALoaderAnExpiredValueIsNone(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func expiredValueIsAMissWithoutLoader(kind: Kind) async throws {
         try await Fixture.with(kind, hasLoader: false) { fixture in
             fixture.hold("old", since: 90)
             try await fixture.expect(nil)
@@ -154,7 +154,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A deploy replaces the peers one by one while the source is down.
+    /// A deploy replaces the peers one by one while the data source is down.
     @Test(arguments: [10, 100_000]) func expiredValuesSurviveADeploy(bytes: Int) async throws {
         let value = String(repeating: "x", count: bytes), source = TestSource()
         source.answers(.failure)
@@ -177,7 +177,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theSourceMustNotGoBackInTime() async throws {
+    @Test func loadedValueWithOlderSourceVersionIsIgnored() async throws {
         struct Row: Codable, Sendable, Equatable { var version: UInt64 }
         let row = Lock(Row(version: 5))
         try await withCluster(of: 1) { peers in
@@ -194,7 +194,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func optionsHaveBounds() async throws {
+    @Test func outOfRangeOptionsAreRejected() async throws {
         let impossible: [CacheOptions] = [
             .init(refreshAt: 1), .init(refreshAt: -0.1), .init(refreshAt: .nan), .init(staleFor: .seconds(-1)),
             .init(staleFor: .seconds(400 * 86_400)), .init(softTimeout: .seconds(-1)), .init(absentFor: .seconds(-1)),

@@ -8,11 +8,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Values that were stored together end one after another, each with all of its copies.
+/// Tests that values stored together expire at different times, and that all replicas of a value expire together.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TTLJitterTests {
     private static let keys = Array(0..<120)
 
-    /// Milliseconds from the stamp to the end, at all holders, by key.
+    /// Returns the milliseconds from stamp to expiry for each key, and checks that all replicas agree on the expiry.
     private func lives(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
         var lives: [Int] = []
         for key in keys {
@@ -34,12 +34,12 @@ import PeerCacheTestTraits
     }
 
     private func expectJitter(_ lives: [Int], sourceLocation: SourceLocation = #_sourceLocation) {
-        // The clock of the store has steps of 64 ms, and a batch is sent before it is stored.
+        // The bounds allow for the store's 64 ms clock resolution, and for the delay between sending a batch and storing it.
         #expect(lives.allSatisfy { 29_800...60_064 ~= $0 }, "\(lives)", sourceLocation: sourceLocation)
         #expect(Set(lives.map { $0 / 3_000 }).count >= 8, "\(lives)", sourceLocation: sourceLocation)
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func whatIsStoredTogetherEndsApart(kind: LoadingFixture.Kind) async throws {
+    @Test(arguments: LoadingFixture.Kind.allCases) func valuesStoredTogetherExpireAtDifferentTimes(kind: LoadingFixture.Kind) async throws {
         try await LoadingFixture.with(kind, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
             let cache = fixture.caches[0], keys = Self.keys
             fixture.source.answers(.value("loaded"))
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func changesEndApartToo() async throws {
+    @Test func updateAndGetOrLoadApplyJitter() async throws {
         try await LoadingFixture.with(.fast, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
             let cache = fixture.caches[0], keys = Self.keys
             for key in keys { try await cache.update(key) { $0 = "new" } }
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [-0.1, 1, .nan, .infinity]) func impossibleSharesAreRefused(share: Double) async throws {
+    @Test(arguments: [-0.1, 1, .nan, .infinity]) func outOfRangeJitterIsRejected(share: Double) async throws {
         let error = #expect(throws: PeerCacheError.self) { try CacheOptions(ttlJitter: share).validate(cache: "c") }
         #expect(error?.code == .invalidConfiguration && error?.message.contains("ttlJitter") == true)
     }

@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A number that tests change while others read it.
+/// A thread-safe number that a test changes while a scripted peer reads it.
 private final class Number: Sendable {
     private let state: Lock<UInt64>
 
@@ -21,11 +21,11 @@ private final class Number: Sendable {
     }
 }
 
-/// Near copies live an hour here: only what the owners say, or fail to say, can end them within a test.
+/// Tests near-cache invalidation. Entries live for an hour here, so only an owner's invalidations, or their loss, can remove them.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct NearCoherenceTests {
     private static let options = CacheOptions(copies: 1, nearFor: .seconds(3600), nearSampling: 1)
 
-    /// The cache on each peer, once the slots are gathered that it made them hold: until then no near copies are made.
+    /// Registers the cache on each peer and waits for the resulting slot transfers, because no near-cache entries are created until then.
     private func caches(
         _ peers: [CachePeer], loader: (@Sendable (Int) async throws -> String?)? = nil
     ) async throws -> [Cache<Int, String>] {
@@ -34,14 +34,14 @@ private final class Number: Sendable {
         return caches
     }
 
-    /// Keys that a peer owns.
+    /// Returns the keys in `range` that `peer` owns.
     private func keys(of peer: CachePeer, _ cache: Cache<Int, String>, in range: Range<Int>) async throws -> [Int] {
         var owned: [Int] = []
         for key in range where try await cache.explain(key).owner == peer.id { owned.append(key) }
         return owned
     }
 
-    @Test func onlyWhoHasACopyIsTold() async throws {
+    @Test func onlyPeersWithNearEntryReceiveInvalidation() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers)
             let key = try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first)
@@ -51,7 +51,7 @@ private final class Number: Sendable {
             try await eventually("the copy is gone") { try await caches[1].get(key) == "new" }
             #expect(peers[0].snapshot().invalidationsSent == 1 && peers[1].snapshot().invalidationsReceived == 1)
             #expect(peers[2].snapshot().invalidationsReceived == 0)
-            // A removal by somebody else, and what the reader itself writes.
+            // Also cover a removal by a third peer, and a write by the reader itself.
             try await caches[2].remove(key)
             try await eventually("the copy is gone") { try await caches[1].get(key) == nil }
             try await caches[1].set(key, "own")
@@ -61,7 +61,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func copiesGotByGetManyAreToldAsWell() async throws {
+    @Test func nearEntriesFromGetManyAreInvalidated() async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
             let keys = try await keys(of: peers[0], caches[0], in: 0..<100)
@@ -73,8 +73,8 @@ private final class Number: Sendable {
         }
     }
 
-    /// Between the owner's reading of a value, without the store's lock, and the end of its answer.
-    @Test(arguments: [3, 5000]) func whatIsReplacedWhileItIsReadIsToldOf(bytes: Int) async throws {
+    /// The write happens after the owner has read the value without the store's lock, and before it has finished its response.
+    @Test(arguments: [3, 5000]) func valueReplacedDuringReadIsInvalidated(bytes: Int) async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers), core = caches[0].core
             let key = core.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
@@ -86,7 +86,7 @@ private final class Number: Sendable {
             try #require(write(1))
             key.withView { key in
                 var wire = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                (wire.id, wire.key) = (.max, key.bytes)  // Nobody waits for this id.
+                (wire.id, wire.key) = (.max, key.bytes)  // No caller waits for this ID.
                 let request = CacheRequest(IncomingMessage(wire, on: reader), cache: core, callers: peers[0].engine.callers)
                 let isAnswered = request.answerHeld(keepsNear: true) { write(2) }
                 #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
@@ -94,8 +94,8 @@ private final class Number: Sendable {
         }
     }
 
-    /// An evicted entry leaves copies elsewhere; what is loaded in its place is newer than they are.
-    @Test func aLoadDropsOlderCopiesElsewhere() async throws {
+    /// Near-cache entries on other peers outlive an eviction at the owner, so a reloaded value must invalidate them.
+    @Test func loadInvalidatesOlderNearEntries() async throws {
         let row = Lock("old")
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(2) }) { peers in
             let caches = try await caches(peers) { _ in row.withLock { $0 } }
@@ -112,7 +112,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func aNewOwnerMakesTheOldOnesCopiesSuspect() async throws {
+    @Test func ownerChangeInvalidatesNearEntriesFromFormerOwner() async throws {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
             var before: [Int: String] = [:]
@@ -144,10 +144,10 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func anOwnerWithoutRoomForMoreSharersTakesCopiesBack() async throws {
+    @Test func ownerInvalidatesNearEntriesWhenReaderTableIsFull() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(2) }) { peers in
             let caches = try await caches(peers)
-            // 1,024 is what 1/64 of 2 MiB has room for; the near store holds some 1,700.
+            // The owner can track 1,024 entries in 1/64 of 2 MiB, whereas the near cache holds about 1,700.
             let keys = try await keys(of: peers[0], caches[0], in: 0..<3200)
             for key in keys { try await caches[0].set(key, "old") }
             for key in keys { try await caches[1].expect(key, "old") }
@@ -160,7 +160,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func removeAllDropsNearCopiesEverywhere() async throws {
+    @Test func removeAllDropsNearEntriesOnAllPeers() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers)
             for key in 0..<60 {
@@ -172,13 +172,13 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func strictCachesKeepNoNearCopiesUnlessAsked() {
+    @Test func strictCachesDisableNearCacheByDefault() {
         #expect(CacheOptions().nearLife == .seconds(1) && CacheOptions(copies: 3, ackedBy: 2).nearLife == .seconds(1))
         #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2).nearLife == .zero)
         #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, nearFor: .seconds(2)).nearLife == .seconds(2))
     }
 
-    // MARK: An owner that says what the test wants
+    // MARK: Scripted owner
 
     private static func hash(_ key: Int) throws -> UInt64 {
         let security = HandshakeSecurity.sharedSecret(try KeyRing(current: ClusterSecret("a secret of the tests, long enough")))
@@ -186,9 +186,10 @@ private final class Number: Sendable {
         return key.withKeyBytes { secret.hash($0) }
     }
 
-    /// Joins an owner that answers reads with "v", the stamp 1 and the number that `number` holds, and says that it holds what `held` is the
-    /// clock of. The body gets two of its keys, which have
-    /// near copies already, and the connection.
+    /// Runs `body` with a scripted owner and two of its keys, both of which are already in the near cache.
+    ///
+    /// The owner answers reads with the value "v", stamp 1, and the invalidation sequence number that is passed to `body`. When it is asked
+    /// for a key's current stamp, it reports the clock value in `held`.
     private func withScriptedOwner(
         held: Number = Number(0), _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
     ) async throws {
@@ -235,7 +236,7 @@ private final class Number: Sendable {
     ) async throws {
         let connection = try #require(PeerID(peer.id).flatMap { owner.connection(to: $0) })
         connection.post { _, frames in frames.append(WireInvalidation(subject, number: number)) }
-        // Its answer comes after what was sent before has been dealt with.
+        // The peer answers this request only after it has processed the invalidation.
         let answer = await connection.call(deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 10_000_000_000) { id, frames in
             var request = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
@@ -246,17 +247,17 @@ private final class Number: Sendable {
 
     private static let stamp = Stamp(clock: 2 << 16, origin: 1)
 
-    @Test func aMissingMessageMakesAllCopiesOfTheOwnerSuspect() async throws {
+    @Test func sequenceGapInvalidatesAllEntriesFromOwner() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             try await tell(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 6)
             #expect(cache.peek(keys.0) == nil && cache.peek(keys.1) == "v" && peer.snapshot().invalidationGaps == 0)
-            // 7 is lost.
+            // Invalidation 7 is lost.
             try await tell(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 8)
             #expect(cache.peek(keys.1) == nil && peer.snapshot().invalidationGaps == 1)
             number.value = 8
             try await cache.expect(keys.1, "v")
             #expect(cache.peek(keys.1) == "v")
-            // The last message before an answer is lost: the answer tells.
+            // The last invalidation before a response is lost. The response's sequence number reveals the gap.
             number.value = 9
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.1) == nil && cache.peek(keys.0) == nil && peer.snapshot().invalidationGaps == 2)
@@ -267,7 +268,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func anAnswerThatPromisesNothingIsNotKept() async throws {
+    @Test func responseWithoutSequenceNumberIsNotCached() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             try await tell(peer, owner, .everything, number: 6)
             number.value = 0
@@ -276,7 +277,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func aStampFromTheFutureRaisesNoFloor() async throws {
+    @Test func futureStampDoesNotRaiseWatermark() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             try await tell(peer, owner, .key(hash: Self.hash(keys.0), below: Stamp(clock: .max, origin: 1)), number: 6)
             #expect(cache.peek(keys.0) == nil && cache.peek(keys.1) == nil)
@@ -288,7 +289,8 @@ private final class Number: Sendable {
     @Test func staleHitsAreCountedAmongTheSamples() async throws {
         let held = Number(0)
         try await withScriptedOwner(held: held) { peer, cache, owner, number, keys in
-            /// Hits once and waits for the comparison; earlier hits may be compared with it. Whether all were stale, or none.
+            /// Makes one near-cache hit and waits until it is compared with the owner's stamp. Earlier hits may be sampled along with it.
+            /// Returns `true` if all samples were stale, `false` if none were, and `nil` otherwise.
             func isStale(_ clock: UInt64) async throws -> Bool? {
                 held.value = clock
                 let before = try #require(peer.snapshot().caches["near"])
@@ -298,7 +300,7 @@ private final class Number: Sendable {
                 let stale = after.nearStale - before.nearStale
                 return stale == 0 ? false : stale == after.nearSamples - before.nearSamples ? true : nil
             }
-            // Two samples may be counted at the same moment as they are read.
+            // Retry, because samples may be counted while the test is reading the two counters.
             try await eventually("what the owner still holds is not stale") { try await isStale(1 << 16) == false }
             try await eventually("what it has replaced is") { try await isStale(2 << 16) == true }
             try await eventually("what it replaced after the hit is not") {
@@ -309,7 +311,7 @@ private final class Number: Sendable {
         }
     }
 
-    @Test func aConnectionThatEndsMakesCopiesSuspect() async throws {
+    @Test func closedConnectionInvalidatesNearEntries() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             let id = try #require(PeerID(peer.id)), first = try #require(owner.connection(to: id)), digest = peer.snapshot().placementDigest
             first.close(.idle)

@@ -7,14 +7,14 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Values that are objects of a class: what one reader does to its object is not seen by the others.
+/// Tests values that are class instances. A reader's changes to its object must not be visible to other readers.
 @Suite(.simulated) struct ObjectTests {
-    private final class Row: Codable, @unchecked Sendable {  // unchecked: the tests change an object in one task only
+    private final class Row: Codable, @unchecked Sendable {  // Unchecked, because the tests mutate each object in only one task.
         var text: String
         init(_ text: String) { self.text = text }
     }
 
-    @Test func eachReaderGetsAnObjectOfItsOwn() async throws {
+    @Test func eachReaderGetsItsOwnObject() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self) { _ in Row("row") } }
             for key in 0..<6 {
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func elementsOfCollectionsAreObjectsToo() async throws {
+    @Test func objectsInCollectionsAreNotShared() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("lists", key: Int.self, value: [Row].self) { _ in [Row("row")] }
             for _ in 0..<3 {
@@ -49,8 +49,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Near copies in the process that does not own the key.
-    @Test func theSameObjectIsReadWhereTheOptionsAllowIt() async throws {
+    /// The object is also shared when it is a near-cache entry in a process that does not own the key.
+    @Test func sharesObjectsReturnsTheSameInstance() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(nearFor: .seconds(60), sharesObjects: true)
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") } }
@@ -61,8 +61,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Its readers decode near copies, and ask nobody.
-    @Test func objectsHaveNearCopies() async throws {
+    /// Readers decode the near-cache entry instead of sending a request.
+    @Test func objectsAreServedFromNearCache() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(nearFor: .seconds(60))
             let cache = peers[0].cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") }
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theLogSaysOnceThatValuesAreObjects() throws {
+    @Test func noticeAboutClassValuesIsLoggedOnce() throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone {
             $0.logger = log.logger

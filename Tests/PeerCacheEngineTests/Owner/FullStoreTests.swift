@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         peer.cache("uploads", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero))
     }
 
-    /// Calls `round` until every store has turned over at least twice, and then kills a peer.
+    /// Calls `round` until the contents of every store have been replaced at least twice, and then kills a peer.
     private func expectSessionsSurvive(round: @escaping (CachePeer, _ keys: Range<Int>) async throws -> Void) async throws {
         try await withTestCluster(3, configure: { ($0.memory, $0.eviction) = (.megabytes(8), .lru) }) { peer in
             _ = (Self.sessions(peer), Self.products(peer), Self.uploads(peer))

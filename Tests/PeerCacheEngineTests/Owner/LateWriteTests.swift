@@ -9,9 +9,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Writes whose turn comes after their callers have given up, as at a peer that stood still meanwhile.
+/// Tests writes that the owner processes after their callers have timed out, for example because the owner was paused.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct LateWriteTests {
-    /// Asks for a write that began that many milliseconds ago, or will so.
+    /// Sends a write whose start time is `milliseconds` from now. A negative offset is in the past.
     private func write(
         _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, begun milliseconds: Int64, deadline: UInt32
     ) async throws -> ResponseStatus {
@@ -21,7 +21,7 @@ import PeerCacheTestTraits
         return try await send(message, from: core.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
-    /// Sends a request that claims another timeout than the time for which this test waits.
+    /// Sends a request whose declared timeout is independent of how long this test waits for the response.
     private func send(_ message: Message, from cluster: Cluster, to owner: CachePeer, timeoutMilliseconds: UInt32) async throws
         -> ResponseStatus
     {
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         .value(ByteBuffer(bytes: Array(text.utf8)), ttl: nil, isFill: false)
     }
 
-    /// Two holders: the second one's cache, and a key that the first owns.
+    /// Runs `body` in a cluster of two, passing it the first peer, the second peer's cache, and a key that the first peer owns.
     private func withOwner(ackedBy acks: Int, _ body: (CachePeer, Cache<Int, String>, Int) async throws -> Void) async throws {
         let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
         try await withCluster(of: 2) { peers in
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [1, 2]) func whatComesTooLateIsNotDone(ackedBy acks: Int) async throws {
+    @Test(arguments: [1, 2]) func writePastItsDeadlineIsRejected(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
             try await cache.set(key, "old")
             let values = ["new", String(repeating: "n", count: 300_000)]
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
                 #expect(status == .tooLate)
                 #expect(try await cache.get(key) == "old")
             }
-            // However long its caller would wait: for an owner that says nothing it does not.
+            // A long timeout makes no difference, because a caller does not wait that long for an unresponsive owner.
             let status = try await write(try value("new"), of: key, at: owner, by: cache, begun: -5_000, deadline: 60_000)
             #expect(status == .tooLate)
         }
@@ -103,7 +103,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [1, 2]) func whatSomebodyWaitsForIsDone(ackedBy acks: Int) async throws {
+    @Test(arguments: [1, 2]) func writeWithinItsDeadlineIsApplied(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
             for (milliseconds, deadline) in [(-500, 60_000), (5_000, 1), (-5_000, 0)] as [(Int64, UInt32)] {
                 let new = "\(milliseconds) \(deadline)"
@@ -113,15 +113,15 @@ import PeerCacheTestTraits
                 #expect(try await write(.tombstone(), of: key, at: owner, by: cache, begun: milliseconds, deadline: deadline) == .ok)
                 #expect(try await cache.get(key) == nil)
             }
-            // Long values take their time.
+            // A large value is allowed more time, because it takes longer to transfer.
             let long = String(repeating: "n", count: 300_000)
             #expect(try await write(try value(long), of: key, at: owner, by: cache, begun: -5_000, deadline: 60_000) == .ok)
             #expect(try await cache.get(key) == long)
         }
     }
 
-    /// What a caller sends says when it began, so that the time in its own queues counts.
-    @Test func aCallSaysWhenItBegan() async throws {
+    /// A request carries the start time of the call, so that time spent in the caller's own queues counts towards the deadline.
+    @Test func writeRequestCarriesItsStartTime() async throws {
         try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
             let before = peer.cluster.clock.reading(), stamps = Lock<[Stamp]>([])
             let note: ScriptedPeer.Answer = { request, _ in

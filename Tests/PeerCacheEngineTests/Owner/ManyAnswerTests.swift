@@ -8,11 +8,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What a caller makes of answers to `getMany` that no owner should give.
+/// Tests how a caller handles responses to `getMany`, including incomplete and malformed ones.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ManyAnswerTests {
-    /// Asks for four keys of an owner that answers `getMany` with `block`, and each key alone with 9.
-    /// - Parameter status: of the answer to `getMany`.
-    /// - Returns: the values, sorted, and how many keys were asked for alone.
+    /// Reads four keys from an owner that answers `getMany` with `block`, and every single-key `get` with 9.
+    /// - Parameter status: The status of the response to `getMany`.
+    /// - Returns: The sorted values, and the number of keys that were requested individually.
     private func ask(_ block: [UInt8], _ status: ResponseStatus = .ok) async throws -> (values: [UInt8], alone: Int) {
         var values: [UInt8] = [], alone = 0
         try await withCluster(of: 1) { peers in
@@ -46,16 +46,16 @@ import PeerCacheTestTraits
         return (values, alone)
     }
 
-    /// Each of them was asked for once more, alone.
-    @Test func keysThatAreNotThereAreAskedForOnce() async throws {
+    /// A key that the batch response reports as missing must not be requested again individually.
+    @Test func missingKeysAreRequestedOnce() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("none", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero)) }
             try await caches[0].set(1, [1])
             try await caches[0].remove(2)
             let before = peers[0].snapshot().peerRequests
             #expect(try await caches[0].getMany(0..<200) == [1: [1]])
-            #expect(peers[0].snapshot().peerRequests < before + 20)  // the peers have something to say to each other, too
-            // Who has a loader uses it, though the owner has none.
+            #expect(peers[0].snapshot().peerRequests < before + 20)  // The margin allows for background requests.
+            // A caller that has a loader uses it, even if the owner has none.
             let other = peers[0].cache("loaded here", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero)) { [UInt8($0)] }
             _ = peers[1].cache("loaded here", key: Int.self, value: [UInt8].self, options: .init(nearFor: .zero))
             #expect(try await other.getMany(0..<50).count == 50)
@@ -74,28 +74,28 @@ import PeerCacheTestTraits
         return bytes
     }
 
-    @Test func whatAnAnswerDoesNotSayIsAskedForAlone() async throws {
+    @Test func keysOmittedFromResponseAreRequestedIndividually() async throws {
         let nothing = try await ask([])
         #expect(nothing.values == [9, 9, 9, 9] && nothing.alone == 4)
         let some = try await ask(item(2, [1]) + absent(0))
         #expect(some.values == [1, 9, 9] && some.alone == 2)
     }
 
-    @Test func itemsOfNoKeyAndItemsThatAreCutShortChangeNothing() async throws {
+    @Test func outOfRangeAndTruncatedItemsAreIgnored() async throws {
         let odd = try await ask(item(4, [7]) + item(65_535, [7]) + item(1, [1]) + item(1, [2]) + item(3, [7, 7]).dropLast())
         #expect(odd.values == [2, 9, 9, 9] && odd.alone == 3)
     }
 
-    /// Asked key by key it would have more to do.
-    @Test func anOwnerWithTooMuchToDoIsAskedOnce() async throws {
+    /// Retrying each key individually would add to the owner's load.
+    @Test func overloadedOwnerIsNotRetriedPerKey() async throws {
         let error = await #expect(throws: PeerCacheError.self) { try await ask([], .overloaded) }
         #expect(error?.code == .overloaded)
     }
 
     private struct Broken: Error {}
 
-    /// Asked for again, alone, it would run again.
-    @Test func aLoaderThatThrowsRunsOnce() async throws {
+    /// Retrying the failed key individually would run the loader a second time.
+    @Test func failingLoaderRunsOnce() async throws {
         let calls = Lock<[Int]>([])
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
@@ -115,8 +115,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each load waits until all of them run.
-    @Test func allOwnersLoadAtOnce() async throws {
+    /// Each load waits until all loads are running.
+    @Test func allOwnersLoadConcurrently() async throws {
         let running = Lock(0), keys = 0..<60
         let loader: @Sendable (Int) async throws -> Int? = { key in
             running.withLock { $0 += 1 }

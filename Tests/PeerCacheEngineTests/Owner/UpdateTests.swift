@@ -11,19 +11,19 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Changes at a key's owner: no other write comes between, and none counts twice.
+/// Tests that `update` and `touch` are atomic at the key's owner, and that no update is applied twice.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct UpdateTests {
     private func counters(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) -> [Cache<Int, Int>] {
         peers.map { $0.cache("counters", key: Int.self, value: Int.self, options: options) }
     }
 
-    /// A key that the first peer owns.
+    /// Returns a key that `peer` owns.
     private func owned(by peer: CachePeer, _ cache: UntypedCache) throws -> Int {
         try #require((0..<200).first { peer.cluster.table.routing.isOwned(cache.hash($0.keyBytes)) })
     }
 
-    @Test(arguments: [1, 2]) func countsOfAllPeersAddUp(ackedBy: Int) async throws {
-        // On a busy machine a turn takes its time.
+    @Test(arguments: [1, 2]) func concurrentIncrementsFromAllPeersAddUp(ackedBy: Int) async throws {
+        // On a busy machine, acquiring the update lock can take a long time.
         try await withCluster(of: 3, configure: { $0.requestTimeout = .seconds(60) }) { peers in
             let caches = counters(peers, .init(copies: 3, ackedBy: ackedBy, nearFor: .zero)),
                 placement = peers[0].snapshot().placementDigest
@@ -41,7 +41,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theClosureDecides() async throws {
+    @Test func closureDeterminesStoredValueAndResult() async throws {
         struct Refused: Error {}
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) { _ in "loaded" } }
@@ -69,7 +69,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatCameBetweenIsSeen() async throws {
+    @Test func interveningWriteCausesConflict() async throws {
         try await withCluster(of: 1) { peers in
             let cache = counters(peers)[0], key = cache.core.key(7.keyBytes), owner = cache.core.owner
             func value(_ byte: UInt8) -> Content { .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false) }
@@ -86,8 +86,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The end is a tick of the store, the same after a thousand increments from here and from elsewhere.
-    @Test func aCounterKeepsItsEnd() async throws {
+    /// The expiry tick stays the same after 1,000 local and remote increments.
+    @Test func updatePreservesExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].core), hashed = caches[0].core.key(key.keyBytes)
@@ -106,7 +106,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func touchingLetsLive() async throws {
+    @Test func touchSetsNewExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].core), hashed = caches[0].core.key(key.keyBytes)
@@ -129,8 +129,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peers come and go while others count. What ends as `.indeterminate` may have counted, once.
-    @Test func countsSurviveHandOver() async throws {
+    /// Peers join and leave while others increment counters. An update that throws `.indeterminate` is applied at most once.
+    @Test func incrementsSurviveHandoff() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers), isOver = Lock(false)
             let counting = Task {
@@ -168,7 +168,8 @@ import PeerCacheTestTraits
 
     // MARK: Errors
 
-    /// A peer that holds nothing, and the owner of everything, which answers `look` and does with `change` what the script says.
+    /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys. The owner answers the read of an update with
+    /// `look` and its write with `change`. If `change` is `nil`, it does not answer the write.
     private func withOwner(
         look: ResponseStatus = .absent, change: ResponseStatus? = nil,
         _ body: (Cache<Int, Int>, ScriptedPeer, PeerConnection) async throws -> Void
@@ -182,7 +183,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatMayHaveCountedIsNotSentAgain() async throws {
+    @Test func indeterminateUpdateIsNotRetried() async throws {
         try await withOwner { cache, owner, connection in
             try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
             #expect(owner.count(of: .change) == 1)
@@ -194,7 +195,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func refusalsKeepTheirMeaning() async throws {
+    @Test func responseStatusMapsToErrorCode() async throws {
         try await withOwner(change: .overtaken) { cache, owner, _ in
             try await expectError(.overloaded) { try await cache.update(1) { $0 = 1 } }
             #expect(owner.count(of: .change) > 1)
@@ -203,7 +204,7 @@ import PeerCacheTestTraits
             try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
             #expect(owner.count(of: .change) == 1)
         }
-        // As a peer of an older version says.
+        // A peer that runs an older version responds with this status.
         try await withOwner(look: .unsupported) { cache, owner, _ in
             try await expectError(.incompatibleCache) { try await cache.update(1) { $0 = 1 } }
             try await expectError(.incompatibleCache) { try await cache.touch(1) }
@@ -211,7 +212,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func strictAndVersionedCachesRefuseWhatTheyCannotDo() async throws {
+    @Test func strictAndVersionedCachesRejectUnsupportedUpdates() async throws {
         try await withCluster(of: 1, configure: { $0.minimumPeers = 1 }) { peers in
             let strict = counters(peers, .init(copies: 3, readFrom: 2, ackedBy: 2))[0]
             try await expectError(.invalidConfiguration) { try await strict.update(1) { $0 = 1 } }
@@ -224,7 +225,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func limitsHold() async throws {
+    @Test func updateEnforcesKeyAndValueLimits() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("c", key: String.self, value: [UInt8].self)
             try await expectError(.keyTooLong) { try await cache.update(String(repeating: "k", count: 1_025)) { $0 = [] } }

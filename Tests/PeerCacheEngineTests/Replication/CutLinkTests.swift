@@ -7,11 +7,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Copies of an owner that they have no connection to, while it may live and take writes of others.
+/// Tests replicas that have no connection to the owner, which may still be alive and accepting writes from other peers.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CutLinkTests {
     private let ghost = PeerID(high: 1, low: 1)
 
-    /// Two peers with copies of a key, and which believe that a third one, which nobody is connected to, owns it.
+    /// Runs `body` with two replicas of a key, whose placement names a nonexistent third peer as the owner.
     private func withGhost(
         loader: (@Sendable (Int) async throws -> String?)? = nil,
         _ body: ([Cache<Int, String>], Int, _ believe: () -> Void) async throws -> Void
@@ -25,7 +25,8 @@ import PeerCacheTestTraits
             try await caches[0].set(key, "v")
             try await eventually("both have a copy") { caches.allSatisfy { $0.peek(key) == "v" } }
             let ids = peers.map(\.cluster.me) + [ghost]
-            /// Once more where a peer has another member list since: one that is slow is suspected for a moment.
+            /// Publishes the test's placement on each peer that has another one. A slow peer can be suspected briefly, which changes the
+            /// member list.
             let believe = {
                 for peer in peers where peer.cluster.table.routing.digest != placement.digest {
                     peer.cluster.directory.follow(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
@@ -37,11 +38,11 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner may be dead, and its successor not known yet: nothing is missed meanwhile. Later it is more likely that it lives.
-    @Test func copiesAnswerForALostOwnerForAWhile() async throws {
+    /// At first the owner may be dead with no successor yet, so replicas serve reads to avoid misses. Later it is more likely to be alive.
+    @Test func replicasServeReadsBrieflyAfterLosingOwner() async throws {
         try await withGhost { caches, key, believe in
             for cache in caches { try await cache.expect(key, "v") }
-            // Neither its own copy nor the other one's.
+            // Eventually neither the local replica nor the remote one serves the read.
             for cache in caches {
                 try await eventually("copies do not answer any more") {
                     believe()
@@ -52,7 +53,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func thenTheValueIsLoaded() async throws {
+    @Test func valueIsLoadedOnceReplicasStopServing() async throws {
         try await withGhost(loader: { _ in "loaded" }) { caches, key, believe in
             try await eventually("it is loaded") {
                 believe()
@@ -61,7 +62,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theDirectoryKnowsSinceWhenAPeerIsLost() {
+    @Test func directoryRecordsWhenPeerWasLost() {
         let directory = ConnectionDirectory()
         #expect(directory.lostSince(ghost) == nil, "it is no member")
         for now: Int64 in [5, 9] {

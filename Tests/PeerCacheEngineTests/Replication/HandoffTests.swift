@@ -9,11 +9,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Peers that come and go take the entries along.
+/// Tests that entries move to their new replicas when peers join and leave.
 @Suite(.simulated) struct HandoffTests {
     private static let keys = 3_000
 
-    /// Counts loader calls of all peers.
+    /// Counts the loader calls on all peers.
     private final class Loads: Sendable {
         let count = Lock(0)
         func load(_ key: Int) -> String {
@@ -27,7 +27,7 @@ import PeerCacheTestTraits
         peer.cache(name, key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero)) { loads.load($0) }
     }
 
-    /// Runs one more peer beside a cluster until `body` ends, then lets it leave.
+    /// Adds a peer to the cluster, runs `body`, and then stops the peer gracefully.
     private func withOneMore(
         _ seed: CachePeer, _ loads: Loads, copies: Int = 2, configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
         _ body: (CachePeer, Cache<Int, String>) async throws -> Void
@@ -48,8 +48,8 @@ import PeerCacheTestTraits
         #expect(loads.value == 0)
     }
 
-    /// It has no place in the store: what is forgotten of it must not be forgotten of the first cache that has one.
-    @Test func aCacheThatCouldNotBeMadeTakesNothingFromOthers() async throws {
+    /// An invalid cache has no index in the store, so dropping its entries must not drop those of the first valid cache.
+    @Test func invalidCacheDoesNotDropEntriesOfOtherCaches() async throws {
         let keys = 400
         func entries(_ peers: [CachePeer]) -> [Int] { peers.map { $0.snapshot().caches["strict"]?.entries ?? 0 } }
         func add(to peer: CachePeer) -> Cache<Int, String> {
@@ -80,8 +80,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer that lets go of a cache of few copies and keeps one of many in the same slot holds floors that say nothing of what comes back.
-    @Test func whatComesBackToASlotIsNotRefusedForWhatOthersDropped() async throws {
+    /// A peer can release a slot for a cache with few replicas and keep it for a cache with many. Its eviction watermarks must not reject
+    /// the first cache's entries when the slot returns.
+    @Test func watermarksOfOtherCachesDoNotRejectReturningEntries() async throws {
         let loads = Loads(), keys = 400
         try await withCluster(of: 3) { peers in
             let caches = peers.map { cache($0, loads, copies: 1) }
@@ -113,7 +114,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [1, 2]) func aJoiningPeerHasWhatItOwns(copies: Int) async throws {
+    @Test(arguments: [1, 2]) func joiningPeerReceivesItsEntries(copies: Int) async throws {
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads, copies: copies) }
@@ -128,8 +129,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What only the leaving peer holds goes to its successors before it ends.
-    @Test(arguments: [1, 2], [Duration.zero, .milliseconds(20)]) func aLeavingPeerHandsOver(copies: Int, grace: Duration) async throws {
+    /// Entries that only the leaving peer stores are transferred to its successors before it stops.
+    @Test(arguments: [1, 2], [Duration.zero, .milliseconds(20)]) func leavingPeerHandsOff(copies: Int, grace: Duration) async throws {
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads, copies: copies) }
@@ -144,13 +145,13 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A read of a slot that has not arrived yet has that slot fetched first.
-    @Test func missesDuringTheTransferAreNotLoaded() async throws {
+    /// Reading a key whose slot has not arrived yet moves that slot to the front of the transfer.
+    @Test func readsDuringTransferDoNotCallLoader() async throws {
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads) }
             try await fill(caches[0])
-            // So slow that most is still elsewhere when it is read.
+            // The transfer is slow enough that most entries have not arrived when they are read.
             try await withOneMore(peers[0], loads, configure: { $0.transferRate = .bytes(64 << 10) }) { third, cache in
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
                 for key in stride(from: 0, to: Self.keys, by: 3) { try await cache.expect(key, "set \(key)") }
@@ -160,10 +161,10 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each may have owned everything while it was alone. The second has nothing of it, says so, and casts no doubt on what the first holds.
-    @Test(arguments: [1, 2]) func aSecondPeerMakesNobodyLoad(copies: Int) async throws {
+    /// Each peer may have owned all slots while it was alone. The second reports that it has no entries, so the first one's stay valid.
+    @Test(arguments: [1, 2]) func joinOfSecondPeerCausesNoLoads(copies: Int) async throws {
         let loads = Loads()
-        // So slow that most of what the second gains is still at the first when it is read.
+        // The transfer is slow enough that most of the second peer's entries are still on the first when they are read.
         let slowly: @Sendable (inout CachePeerConfiguration) -> Void = { $0.transferRate = .bytes(64 << 10) }
         try await withCluster(of: 1, configure: slowly) { peers in
             let first = peers[0], caches = (cache(first, loads, copies: copies), silent: silentCache(first, copies: copies))
@@ -186,9 +187,9 @@ import PeerCacheTestTraits
         peer.cache("silent", key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero))
     }
 
-    /// Who has forgotten a slot does not know what was removed from it: what others say of the key is not all there is. Also when it holds the
-    /// slot for a strict cache.
-    @Test(arguments: [false, true]) func whoHoldsNothingOfASlotSaysNothingOfItsKeys(isVoting: Bool) async throws {
+    /// A peer that has released a slot does not know which keys were removed from it, so it must answer "unknown" instead of "absent". This
+    /// also applies if it still holds the slot for a strict cache.
+    @Test(arguments: [false, true]) func peerWithoutSlotReportsItsKeysAsUnknown(isVoting: Bool) async throws {
         let loads = Loads()
         try await withCluster(of: 2, configure: { $0.minimumPeers = 2 }) { peers in
             let caches = peers.map { cache($0, loads, copies: 1) }
@@ -202,7 +203,7 @@ import PeerCacheTestTraits
             for key in 0..<50 {
                 let bytes = key.keyBytes, core = caches[0].core, hash = core.hash(bytes)
                 let isOther = peers[1].cluster.table.routing.isOwned(hash)
-                // Until they had the cache, they held slots for two copies.
+                // Before the cache was registered, the peers held slots for two replicas.
                 try await eventually(isOther ? "it has the slot" : "it has forgotten the slot") {
                     switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, patience: .init(.seconds(5))) {
                     case .unknown: !isOther
@@ -211,7 +212,8 @@ import PeerCacheTestTraits
                     }
                 }
                 if !isOther { unknown += 1 }
-                // Nor has it a page of the slot: once an empty one passed for all there is, and the keys were lost.
+                // The peer must also refuse to transfer the slot. An empty batch would be taken for the whole slot, and its keys would be
+                // lost.
                 let isPage = { () async -> Bool in
                     let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].cluster.table.routing.digest
                     return await peers[0].engine.replicator.ask(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
@@ -223,8 +225,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What was removed at the new owner before the page came does not come back with it.
-    @Test func aRemovalDuringTheTransferStays() async throws {
+    /// A transfer batch must not restore a key that was removed at the new owner before the batch arrived.
+    @Test func removalDuringTransferIsNotUndone() async throws {
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads) }
@@ -240,14 +242,14 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A copy is told of which slots it missed writes, and fetches them anew.
-    @Test func aCopyThatMissedWritesFetchesThem() async throws {
+    /// The owner notifies the replica of the slots in which it missed writes, and the replica fetches them again.
+    @Test func replicaFetchesMissedWrites() async throws {
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads) }
             try await fill(caches[0])
             try await eventually("copies everywhere") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
-            // Writes of which the other holder hears nothing.
+            // Write directly to the owner's store, so that the replica misses these writes.
             let core = peers[0].engine, typeless = caches[0].core, pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
@@ -270,8 +272,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Caches of different numbers of copies share slots.
-    @Test func cachesOfDifferentCopiesMoveTogether() async throws {
+    /// Caches with different numbers of replicas share the same slots.
+    @Test func cachesWithDifferentReplicaCountsMoveTogether() async throws {
         let loads = Loads()
         try await withCluster(of: 2) { peers in
             let ones = peers.map { cache($0, loads, copies: 1, name: "one") }
@@ -293,8 +295,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Values that no page takes travel by themselves.
-    @Test func longValuesAreHandedOver() async throws {
+    /// Values that do not fit in a transfer batch are sent separately.
+    @Test func largeValuesAreHandedOff() async throws {
         let loads = Loads()
         let long = String(repeating: "x", count: 400_000)
         try await withCluster(of: 1) { peers in

@@ -5,8 +5,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Peers that are killed while others write.
+/// Tests killing a peer while other peers are writing.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct KilledOwnerTests {
+    /// Collects the number of writes and their errors from concurrent writers.
     private final class Outcome: Sendable {
         private let state = Mutex((writes: 0, errors: [String](), isOver: false))
 
@@ -16,7 +17,8 @@ import PeerCacheTestTraits
 
         func end() { state.withLock { $0.isOver = true } }
 
-        /// - Parameter isRepeatable: if not, nobody can say whether a write that was under way was carried out.
+        /// - Parameter isRepeatable: If `false`, `.indeterminate` is not a failure, because a write that was in flight cannot be retried
+        ///   safely.
         func note(isRepeatable: Bool = true, _ write: () async throws -> Void) async {
             var text: String?
             do { try await write() } catch let error as PeerCacheError where !isRepeatable && error.code == .indeterminate {} catch {

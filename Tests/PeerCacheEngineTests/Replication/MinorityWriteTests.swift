@@ -11,8 +11,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests writes from a peer that has lost contact with the majority.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct MinorityWriteTests {
-    /// The scripted owner has the lower id, so it is the majority of a cluster of two.
+    /// The scripted owner has the lower ID, so it counts as the majority in a cluster of two.
     @Test(arguments: [false, true]) func writeIsNotSentToAnUnresponsiveOwner(isBatch: Bool) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         defer { group.shutdownGracefully { _ in } }

@@ -8,9 +8,10 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests how membership views are applied to the routing table.
 @Suite(.parallel) struct PlacementUpdaterTests {
-    /// Views come from two threads: the start and the stream of changes.
-    @Test func anOlderViewNeverFollowsANewerOne() throws {
+    /// Views can arrive out of order, because startup and the stream of membership changes deliver them on different threads.
+    @Test func olderViewNeverReplacesNewerView() throws {
         let peer = try CachePeer(configuration: testConfiguration()), updater = peer.engine.updater
         let me = MemberRecord(id: peer.cluster.me, address: PeerAddress(host: "127.0.0.1", port: 1))
         var machine = try GossipMachine(GossipConfiguration(), me: me, seed: 1)

@@ -171,7 +171,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Such an invalidation stores no tombstone.
+    /// An invalidation in a versioned cache stores no tombstone.
     @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
         final class Addresses: PeerDiscovery {
             let known = Lock<[String]>([])
@@ -192,7 +192,7 @@ import PeerCacheTestTraits
                 addresses.known.withLock { $0 = peers.compactMap(\.address) }
                 try await waitUntilSettled(peers + [newcomer])
                 try await eventually("the invalidated values are gone") { try await caches[0].getMany(Array(0..<40)).isEmpty }
-                // A key that shares its watermark with an invalidated one goes too.
+                // A key that shares its eviction watermark with an invalidated key is removed too.
                 #expect(try await caches[0].getMany(Array(40..<80)).count > 35)
             }
         }
@@ -229,7 +229,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func writeThatOnlyThirdHolderHasSurvivesCrashOfOwner() async throws {
+    @Test func writeOnlyOnThirdReplicaSurvivesOwnerCrash() async throws {
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
             let peers = cluster.peers, keys = keys(20, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[1])

@@ -8,18 +8,18 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A virtual machine was cloned while it ran: two processes with one id.
+/// Tests two processes with the same peer ID, as after cloning a running virtual machine.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TwinTests {
     static let id = PeerID(high: 7, low: 8)
 
     private struct Twins {
         let third: CachePeer, first: CachePeer, second: CachePeer
-        /// Of the second.
+        /// The events of the second peer.
         let events: AsyncStream<PeerEvent>
     }
 
-    /// Runs two peers of one id in the cluster of a third until they are told apart.
-    /// - Parameter meet: the later one knows the earlier one's address; otherwise it hears of it from the third.
+    /// Runs `body` while two peers with the same ID join the cluster of a third peer.
+    /// - Parameter meet: Whether the second peer knows the first one's address. Otherwise, it learns of the first from the third.
     private func withTwins(meet: Bool, _ body: (Twins) async throws -> Void) async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)
@@ -37,13 +37,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [true, false]) func theLaterOneDrawsANewID(meet: Bool) async throws {
+    @Test(arguments: [true, false]) func laterPeerGeneratesNewID(meet: Bool) async throws {
         try await withTwins(meet: meet) { twins in
             let third = twins.third, first = twins.first, second = twins.second
             let peers = [third, first, second]
             let options = CacheOptions(nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
-            // What is under way meanwhile may fail, and does nothing else.
+            // Operations during the ID change may fail, but must not return a wrong value.
             let traffic = Task {
                 var number = 0
                 while !Task.isCancelled {
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
             #expect(first.id == Self.id.description)
             let present = third.snapshot().members.filter { $0.status == "alive" || $0.status == "suspect" }
             #expect(Set(present.map(\.id)) == Set(peers.map(\.id)))
-            // Members that have just come may be taken for silent on a busy machine, and values go; but none comes back.
+            // On a busy machine, new members may be considered unresponsive and values may be lost. An old value must never reappear.
             for number in 0..<60 {
                 try await eventually("key \(number) works") {
                     guard (try? await caches[number % 3].set(number, "new \(number)")) != nil else { return false }
@@ -83,8 +83,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whatever it draws, another process has it: it gives up instead of going round for ever.
-    @Test func aPeerThatIsCopiedAgainAndAgainGivesUp() async throws {
+    /// Every ID that the peer generates is already in use, so it must fail instead of retrying forever.
+    @Test func peerStopsAfterRepeatedIDCollisions() async throws {
         try await withCluster(of: 1) { peers in
             let me = try #require(PeerID(peers[0].id))
             let metrics = TestMetrics()
@@ -93,13 +93,13 @@ import PeerCacheTestTraits
             copy.cluster.counters.add(.clockSkew)
             try await expectError(.duplicateIdentity) { try await copy.run() }
             #expect(peers[0].id == me.description)
-            // Metrics hear of everything once, not under each of its ids.
+            // The event is reported to the metrics backend once, not once per ID.
             #expect(try metrics.expectCounter("peercache_clock_skews_total", [("cluster", "test")]).totalValue == 1)
         }
     }
 
-    /// Its own address is among those that it dials.
-    @Test func whoMeetsItselfKeepsItsID() async throws {
+    /// Discovery returns the peer's own address.
+    @Test func peerThatDialsItselfKeepsItsID() async throws {
         let source = Source()
         let peer = try CachePeer(configuration: testConfiguration { $0.discovery = .custom(source) })
         let id = peer.id
@@ -119,7 +119,7 @@ import PeerCacheTestTraits
     private final class Source: PeerDiscovery {
         let address = Lock<String?>(nil)
 
-        /// Once, so that the test sees that it was asked.
+        /// Returns the address only once, so that the test can tell that discovery has run.
         func peers() async throws -> [String] {
             address.withLock { address in
                 defer { address = nil }

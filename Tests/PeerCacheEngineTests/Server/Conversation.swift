@@ -4,7 +4,8 @@ import NIOPosix
 import PeerCacheProtocol
 import PeerCacheTransport
 
-/// One connection of an attacker: shakes hands as a peer would, says hello, sends what it is given, and tells how it ended.
+/// A scripted client connection for tests. It completes the handshake like a peer, sends a hello and the given bytes, and reports the
+/// outcome.
 final class Conversation: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -14,13 +15,13 @@ final class Conversation: ChannelInboundHandler {
         case closed
         /// The last request was answered.
         case answered(ResponseStatus)
-        /// Neither, for `patience`.
+        /// The peer neither answered nor closed the connection within `patience`.
         case hung
         /// The handshake was not answered as expected.
         case refused
     }
 
-    /// A bound, far above what a healthy peer needs.
+    /// The timeout for a conversation, which is far longer than a healthy peer needs.
     static let patience = TimeAmount.seconds(30)
 
     private var handshake: DialerHandshake
@@ -42,10 +43,10 @@ final class Conversation: ChannelInboundHandler {
         self.outcome = outcome
     }
 
-    /// Runs a whole conversation.
+    /// Connects, sends the script and returns the outcome.
     /// - Parameters:
-    ///   - script: hello frame first.
-    ///   - endsConnection: no answer is expected: after the script our direction is closed.
+    ///   - script: The frames to send, starting with the hello frame.
+    ///   - endsConnection: If `true`, no response is expected, and the output side is closed after the script.
     static func run(
         with port: Int, as configuration: HandshakeConfiguration, script: [UInt8], endsConnection: Bool,
         lastID: UInt64 = HostileFrames.lastID
@@ -121,7 +122,7 @@ final class Conversation: ChannelInboundHandler {
     }
 }
 
-/// Resident memory of this process in bytes, or nil where the system does not tell.
+/// Returns the resident memory of this process in bytes, or `nil` if the platform does not report it.
 func residentBytes() -> Int? {
     #if os(Linux)
     guard let text = try? String(contentsOfFile: "/proc/self/statm", encoding: .utf8) else { return nil }

@@ -11,10 +11,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// The machines of the replicator take long in a large cluster; an event loop that waited for them would answer no pings meanwhile.
+/// Tests that event loops never wait for the replicator's state machines. These are slow in a large cluster, and a blocked event loop could
+/// not answer pings.
 @Suite(.realTime) struct EventLoopTests {
     @Test(arguments: [RequestKind.claim, .seal, .compare, .read])
-    func noConnectionWaitsForTheMachines(because kind: RequestKind) async throws {
+    func connectionDoesNotBlockOnStateMachines(because kind: RequestKind) async throws {
         try await withCluster(of: 1) { peers in
             let peer = peers[0]
             try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in
@@ -27,8 +28,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Event loops take in writes, and send their copies.
-    @Test func nobodyWaitsForTheMachinesToNoteAMissedCopy() async throws {
+    /// Event loops apply and replicate writes, so they also record the writes that a replica has missed.
+    @Test func recordingMissedWriteDoesNotBlockOnStateMachines() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
             Thread.detachNewThread {
@@ -70,12 +71,12 @@ import PeerCacheTestTraits
         #expect(isRefused)
     }
 
-    /// - Returns: whether `body` got something done while the locks of the machines were held.
+    /// - Returns: Whether `body` called `done` while the locks of the state machines were held.
     private func whileTheMachinesAreBusy(
         _ peer: CachePeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
     ) async -> Bool {
         await withCheckedContinuation { continuation in
-            // A thread of its own: tasks wait for the lock too, and may be as many as there are threads for them.
+            // Use a dedicated thread, because tasks that wait for the lock may occupy every thread of the cooperative pool.
             Thread.detachNewThread {
                 let done = DispatchSemaphore(value: 0)
                 func run() -> Bool {

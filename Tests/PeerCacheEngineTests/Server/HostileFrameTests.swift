@@ -9,13 +9,14 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Random and mutated frames against a peer on a real socket: each ends with an answer or a closed connection, and the peer goes on.
+/// Sends random and mutated frames to a peer over a real socket. Each connection must get a response or be closed, and the peer must keep
+/// serving.
 ///
-/// `PEERCACHE_HOSTILE_FRAMES` sets how many; setting it says as well that nothing else runs in this process, so memory is checked, too:
+/// `PEERCACHE_HOSTILE_FRAMES` sets the number of frames. It also implies that nothing else runs in the process, so memory is checked too:
 /// `PEERCACHE_HOSTILE_FRAMES=100000 swift test -c release --filter Hostile`.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(40))) struct HostileFrameTests {
     static let cluster = "hostile"
-    /// Connections at a time: few beside other tests, which have deadlines.
+    /// The number of concurrent connections. It is low by default, because other tests run at the same time and have deadlines.
     static let lanes = requested == nil ? 2 : 8
     static let residentGrowthMax = 32 << 20
 
@@ -23,7 +24,7 @@ import PeerCacheTestTraits
     private var frames: Int { Self.requested ?? 4_000 }
     private let rounds = 10
 
-    @Test(arguments: Seeds.chosen(1...1)) func framesAreAnsweredOrEndTheConnection(seed: UInt64) async throws {
+    @Test(arguments: Seeds.chosen(1...1)) func framesAreAnsweredOrCloseTheConnection(seed: UInt64) async throws {
         print("hostile frames: \(frames), PEERCACHE_SEED=\(seed)")
         try await withCluster(
             of: 1,
@@ -39,7 +40,7 @@ import PeerCacheTestTraits
             for round in 0..<rounds {
                 try await attack.run(frames: frames / rounds, seed: seed &* 1000 &+ UInt64(round), into: &totals)
                 try await attack.expectService()
-                // The store and the allocator are full by now.
+                // Take the baseline once the store and the allocator have warmed up.
                 if round == rounds / 5 { resident = residentBytes() }
             }
             print("hostile frames: \(totals), resident at the start \(resident ?? 0), at the end \(residentBytes() ?? 0)")
@@ -53,7 +54,7 @@ import PeerCacheTestTraits
     }
 }
 
-/// Several connections at a time that send hostile frames to one peer.
+/// Sends hostile frames to one peer over several concurrent connections.
 struct Attack: Sendable {
     struct Totals: Sendable {
         var frames = 0, connections = 0, answered = 0, closed = 0, hung = 0, refused = 0
@@ -67,7 +68,7 @@ struct Attack: Sendable {
     init(on peer: CachePeer) throws {
         self.peer = peer
         cache = peer.cache("rows", key: Int.self, value: String.self) { "row \($0)" }
-        // Without a loader, and with copies that nobody takes.
+        // This cache has no loader, and no other peer accepts its replicated writes.
         _ = peer.cache("plain", key: Int.self, value: [UInt8].self, options: .init(copies: 2))
         let address = try #require(peer.address.flatMap { PeerAddress($0) })
         port = Int(address.port)
@@ -113,7 +114,7 @@ struct Attack: Sendable {
         return totals
     }
 
-    /// A member of weight 0: it answers nothing, so it must not own keys.
+    /// Connects as a member with weight 0. The member never answers requests, so it must not own keys.
     private func converse(
         as me: PeerID, _ bytes: [UInt8], endsConnection: Bool, lastID: UInt64 = HostileFrames.lastID
     ) async throws -> Conversation.Outcome {
@@ -125,14 +126,14 @@ struct Attack: Sendable {
             endsConnection: endsConnection, lastID: lastID)
     }
 
-    /// A proper get, in the process and over a new connection. Members that the frames made up may own the key.
+    /// Checks that a valid `get` works, both in process and over a new connection. A fake member from the frames may own the key.
     func expectService() async throws {
         try await cache.expect(7, "row 7")
         let outcome = try await get()
         #expect([.answered(.ok), .answered(.notOwner)].contains(outcome))
     }
 
-    /// The made-up members turn out to be dead, and everything is as before.
+    /// Waits until the fake members are declared dead and the peer serves normally again.
     func expectRecovery() async throws {
         // `memberCount` leaves out the members that hold no slots, but a takeover waits for those too.
         try await eventually("made-up members are gone", seconds: 360) {
@@ -154,7 +155,7 @@ struct Attack: Sendable {
 }
 
 extension PeerID {
-    /// From 32 hexadecimal digits.
+    /// Parses an ID from 32 hexadecimal digits.
     init?(_ text: String) {
         guard text.count == 32, let high = UInt64(text.prefix(16), radix: 16), let low = UInt64(text.suffix(16), radix: 16) else {
             return nil

@@ -4,26 +4,26 @@ import PeerCacheProtocol
 import PeerCacheTesting
 import WireSamples
 
-/// What a hostile peer sends over one connection after the handshake, drawn from a generator.
+/// The generated frames that a hostile peer sends over one connection after the handshake.
 struct HostileBatch: Sendable {
-    /// All frames, one after another.
+    /// All frames, concatenated.
     var bytes: [UInt8] = []
     var frameCount = 0
-    /// The last frame ends the conversation: it is refused, a goodbye, or leaves the stream without frame boundaries.
+    /// Whether the last frame ends the connection, because it is invalid, is a goodbye, or breaks the framing.
     var endsConnection = false
 }
 
-/// Draws frames: valid ones with extreme fields, mutated ones, and noise.
+/// Generates frames for fuzzing: valid frames with extreme field values, mutated frames, and noise.
 struct HostileFrames {
     static let framesPerConnectionMax = 64
-    /// Id of the request that every conversation ends with; no other has it.
+    /// The ID of the request that ends every conversation. No other request uses it.
     static let lastID: UInt64 = 0x5E_5E5E_5E5E
 
     var random: SeededRandom
     private let samples: RandomMessages
     private let decoder = WireDecoder()
 
-    /// - Parameter addresses: where made-up members are said to be: ports of the test's own, as the peer dials them.
+    /// - Parameter addresses: The addresses of the fake members. The peer dials them, so they must be ports that belong to the test.
     init(seed: UInt64, caches: [String], memberIDs: [PeerID], addresses: [PeerAddress]) {
         random = SeededRandom(seed: seed)
         var samples = RandomMessages()
@@ -33,7 +33,7 @@ struct HostileFrames {
         self.samples = samples
     }
 
-    /// Frames up to and including the first that ends the connection, so that the receiver looks at every frame that is counted.
+    /// Generates frames up to and including the first that ends the connection, so that the receiver processes every counted frame.
     mutating func batch(framesMax: Int) -> HostileBatch {
         var batch = HostileBatch()
         while batch.frameCount < min(framesMax, Self.framesPerConnectionMax), !batch.endsConnection {
@@ -52,7 +52,7 @@ struct HostileFrames {
         return batch
     }
 
-    /// The frame that asks whether the peer still answers.
+    /// The final request, which checks that the peer still responds.
     static var last: [UInt8] {
         var request = OwnedRequest(kind: .readClock)
         request.id = lastID
@@ -62,7 +62,7 @@ struct HostileFrames {
     private mutating func payload(_ draw: UInt64) -> [UInt8] {
         var payload = SampleFrame.payload(of: messages(), hlc: random.next() % 4 == 0 ? samples.number(using: &random) : 0)
         switch draw {
-        case 1..<32: return payload  // valid, with extreme fields
+        case 1..<32: return payload  // A valid frame with extreme field values.
         case 32..<48: flipBits(&payload)
         case 48..<54: payload = Array(payload.prefix(index(in: payload)))
         case 54..<58: payload = payload.prefix(index(in: payload)) + SampleFrame.payload(of: messages()).suffix(index(in: payload))
@@ -75,7 +75,7 @@ struct HostileFrames {
     private mutating func messages() -> [OwnedMessage] {
         (0...Int(random.next() % 3)).map { _ in
             let message = random.next() % 256 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
-            // Goodbyes end conversations: fewer of them make more frames per connection.
+            // A goodbye ends the connection, so replace most of them to get more frames per connection.
             if case .goodbye = message, random.next() % 8 != 0 { return .cancel(id: random.next()) }
             return message
         }
@@ -85,7 +85,7 @@ struct HostileFrames {
         for _ in 0...random.next() % 4 { payload[index(in: payload)] ^= 1 << UInt8(random.next() % 8) }
     }
 
-    /// Lengths, tags and numbers become the values around which arithmetic goes wrong.
+    /// Overwrites a run of bytes with a boundary value, to provoke arithmetic errors in lengths, tags and numbers.
     private mutating func setBytes(_ payload: inout [UInt8]) {
         let at = index(in: payload)
         let value = ([0, 1, 0x7F, 0x80, 0xFF] as [UInt8]).randomElement(using: &random) ?? 0
@@ -96,7 +96,7 @@ struct HostileFrames {
         (0..<Int(random.next() % 400)).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
 
-    /// Bytes without frame boundaries: a length that is too long, one that promises more than comes, or random bytes.
+    /// Returns bytes that break the framing: an excessive length, a truncated frame, or random bytes.
     private mutating func noise() -> [UInt8] {
         let payload = SampleFrame.payload(of: messages())
         let lengths: [UInt32] = [UInt32(WireLimits.frameBytesMax), UInt32(WireLimits.frameBytesMax) + 1, 1 << 31, .max]
@@ -110,7 +110,7 @@ struct HostileFrames {
     private mutating func index(in payload: [UInt8]) -> Int { Int(random.next() % UInt64(max(1, payload.count))) }
 
     private func ends(_ payload: [UInt8]) -> Bool {
-        // So does a clock that is years ahead.
+        // A clock that is years ahead also ends the connection.
         if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock >> 57 > 0 { return true }
         guard case .success(let messages) = SampleFrame.decode(payload, with: decoder) else { return true }
         return messages.contains {
@@ -121,12 +121,12 @@ struct HostileFrames {
         }
     }
 
-    /// Whether all members that the payload tells of are at the test's own ports. A mutated address could be that of another program or host,
-    /// and the peer would dial it.
+    /// Returns whether all members in the payload have addresses at the test's own ports. A mutated address could belong to another program
+    /// or host, and the peer would dial it.
     private func isHarmlessElsewhere(_ payload: [UInt8]) -> Bool {
         var isHarmless = true
         payload.withUnsafeBytes { bytes in
-            // Also what was delivered before the frame was refused.
+            // If decoding fails, still check the messages that were delivered before the failure.
             try? decoder.decode(bytes) { message in
                 let records: [MemberRecord] =
                     switch message {
@@ -142,7 +142,7 @@ struct HostileFrames {
 }
 
 extension GossipMessage {
-    /// All that it tells of members, with their addresses.
+    /// The member records in this message, which include the members' addresses.
     fileprivate var records: [MemberRecord] {
         switch self {
         case .ping(_, _, let claims), .ack(_, _, let claims), .nack(_, let claims), .relay(_, _, let claims), .claims(_, let claims):

@@ -9,11 +9,12 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Strangers that do not know the secret: whatever they send, they become no member, are gone in time, and cost nobody.
+/// Tests clients that do not know the cluster secret. Whatever they send, they never become members, are disconnected in time, and do not
+/// disrupt the cluster.
 @Suite(.realTime, .timeLimit(.minutes(3))) struct HostileHandshakeTests {
     private static let connections = 400
 
-    /// What one stranger sends, and whether it stays silent from then on.
+    /// Returns the bytes that one client sends. The client sends nothing after them.
     private func script(_ number: Int, _ random: inout SeededRandom, hello: [UInt8], cluster: String) throws -> [UInt8] {
         func noise(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) } }
         switch number % 8 {
@@ -21,14 +22,14 @@ import PeerCacheTestTraits
         case 1: return noise(Int(1 + random.next() % 127))
         case 2: return noise(160)
         case 3: return noise(100_000)
-        case 4: return Array(hello.prefix(Int(random.next() % 128)))  // cut
-        case 5: return hello + noise(32) + noise(1000)  // replayed, with a made-up proof
+        case 4: return Array(hello.prefix(Int(random.next() % 128)))  // A truncated hello.
+        case 5: return hello + noise(32) + noise(1000)  // A replayed hello with a forged proof.
         case 6:
             var changed = hello
             changed[Int(random.next() % 128)] ^= 1 << UInt8(random.next() % 8)
             return changed + noise(32)
         default:
-            // The right cluster with another secret, and frames at once.
+            // The correct cluster name with a wrong secret, followed immediately by frames.
             let secret = try ClusterSecret("another secret, also long enough")
             let ring = HandshakeSecurity.sharedSecret(try KeyRing(current: secret))
             let configuration = try HandshakeConfiguration(cluster: cluster, security: ring, me: PeerID(high: 3, low: random.next()))
@@ -36,12 +37,12 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Seeds.chosen(1...1)) func strangersGetNowhere(seed: UInt64) async throws {
+    @Test(arguments: Seeds.chosen(1...1)) func unauthenticatedClientsAreRejected(seed: UInt64) async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) }
             for key in 0..<50 { try await caches[0].set(key, "row \(key)") }
             let address = try #require(peers[0].address.flatMap { PeerAddress($0) })
-            // What a member has sent once, as an eavesdropper has it.
+            // A valid hello from a member, as an eavesdropper could have recorded it.
             let ring = HandshakeSecurity.sharedSecret(try KeyRing(current: ClusterSecret("a secret of the tests, long enough")))
             let member = try HandshakeConfiguration(cluster: "test", security: ring, me: PeerID(high: 4, low: 4))
             let hello = DialerHandshake(member, expecting: nil).hello
@@ -49,9 +50,9 @@ import PeerCacheTestTraits
             let scripts = try (0..<Self.connections).map { try script($0, &random, hello: hello, cluster: "test") }
             try await withThrowingTaskGroup(of: [UInt8].self) { group in
                 for script in scripts { group.addTask { try await Stranger.run(with: Int(address.port), script) } }
-                // The members work on meanwhile.
+                // The members keep serving in the meantime.
                 for key in 0..<50 { for cache in caches { try await cache.expect(key, "row \(key)") } }
-                // Each has ended; nobody got more than one answer to a hello.
+                // Every connection is closed, and no client has received more than the response to a hello.
                 for try await heard in group { #expect(heard.count <= HandshakeSize.answer, "PEERCACHE_SEED=\(seed)") }
             }
             for peer in peers { #expect(peer.snapshot().members.count == 2) }
@@ -68,7 +69,7 @@ private final class Stranger: ChannelInboundHandler {
 
     init(_ ended: EventLoopPromise<[UInt8]>) { self.ended = ended }
 
-    /// Everything the peer said. Throws when the peer has not closed within a bound far above its own.
+    /// Returns all bytes that the peer sent. Throws if the connection is still open long after the peer's own timeout.
     static func run(with port: Int, _ script: [UInt8]) async throws -> [UInt8] {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let ended = loop.makePromise(of: [UInt8].self)

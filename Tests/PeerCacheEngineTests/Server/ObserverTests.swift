@@ -10,6 +10,7 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Tests observers, which read and write through the cluster without being members.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ObserverTests {
     private static let options = CacheOptions(nearFor: .zero)
 
@@ -26,15 +27,15 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Once an observer was ready before it knew any member, and a key that was held had no value.
-    @Test func aReadyObserverReadsWhatIsHeld() async throws {
+    /// An observer that became ready before it knew any member would report misses for stored keys.
+    @Test func readyObserverReadsStoredValues() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map(cache)
             try await caches[0].set(1, "one")
             for _ in 0..<10 {
                 let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
                 let own = cache(observer)
-                // Before it is ready, and with the first reading of its readiness.
+                // The first observer reads before it is ready. The second reads as soon as it reports that it is ready.
                 try await run(observer) { try await own.expect(1, "one") }
                 let other = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
                 try await run(other) {
@@ -46,7 +47,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func anObserverThatFindsNobodySaysSo() async throws {
+    @Test func observerWithoutMembersThrowsPeerUnreachable() async throws {
         let observer = try CachePeer(
             configuration: testConfiguration(seeds: ["\(ClosedPorts.first)"]) {
                 $0.role = .observer
@@ -60,7 +61,7 @@ import PeerCacheTestTraits
         #expect(!observer.readiness.isReady)
     }
 
-    @Test func anObserverReadsAndWritesAndIsNoMember() async throws {
+    @Test func observerReadsAndWritesWithoutBecomingMember() async throws {
         try await withCluster(of: 3) { peers in
             let caches = peers.map(cache)
             let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
@@ -96,8 +97,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whatever its connections lead to may end: it finds the others, and hears of the deaths.
-    @Test func anObserverOutlivesThePeersItIsConnectedTo() async throws {
+    /// Any peer that the observer is connected to may stop. The observer learns of that and finds the remaining peers.
+    @Test func observerOutlivesThePeersItIsConnectedTo() async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)
             let mortals = try (0..<2).map { _ in
@@ -111,7 +112,7 @@ import PeerCacheTestTraits
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     for mortal in mortals { group.addTask { try await mortal.run() } }
                     try await eventually("three members") { observer.snapshot().memberCount == 3 }
-                    // Calls lead to connections with all of them.
+                    // These calls open connections to all members.
                     for key in 0..<30 { _ = try? await own.set(key, "early") }
                     group.cancelAll()
                 }
@@ -122,12 +123,12 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func anObserverMustFindAPeer() throws {
+    @Test func observerRequiresDiscovery() throws {
         #expect(throws: PeerCacheError.self) { try CachePeer(configuration: testConfiguration { $0.role = .observer }) }
     }
 
-    /// What only peers may say ends the connection of an observer; what it may ask is answered.
-    @Test(.realTime) func observersThatSayMoreAreCutOff() async throws {
+    /// A message that only members may send closes an observer's connection. Permitted requests are answered.
+    @Test(.realTime) func observerIsDisconnectedForMemberOnlyMessages() async throws {
         try await withCluster(of: 2, configure: { $0.security = .insecure }) { peers in
             _ = cache(peers[0])
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
@@ -148,8 +149,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whoever calls itself like a member is not taken for it.
-    @Test(.realTime) func anObserverGetsNoCallsOfTheMemberWhoseIDItHas() async throws {
+    /// An observer that uses a member's ID must not be mistaken for that member.
+    @Test(.realTime) func observerWithMembersIDReceivesNoneOfItsRequests() async throws {
         try await withCluster(of: 2, configure: { $0.security = .insecure }) { peers in
             let caches = peers.map(cache)
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
@@ -160,11 +161,11 @@ import PeerCacheTestTraits
             #expect(peers[0].cluster.directory.all().count == 1)
             for key in 0..<20 { try await caches[0].set(key, "value \(key)") }
             for key in 0..<20 { try await caches[0].expect(key, "value \(key)") }
-            impostor.cancel()  // it ends with the peer
+            impostor.cancel()  // The connection closes when the peer stops.
         }
     }
 
-    @Test(.realTime) func moreObserversThanTheLimitAreRefused() async throws {
+    @Test(.realTime) func observersBeyondTheLimitAreRejected() async throws {
         try await withCluster(of: 1, configure: { ($0.limits.observersMax, $0.security) = (1, .insecure) }) { peers in
             let seeds = peers.compactMap(\.address)
             let first = try CachePeer(configuration: testConfiguration(seeds: seeds) { ($0.role, $0.security) = (.observer, .insecure) })
@@ -182,7 +183,7 @@ import PeerCacheTestTraits
         return request
     }
 
-    /// Says this as an observer, unencrypted.
+    /// Connects as an observer without encryption and sends `messages`.
     private func ask(
         _ messages: [OwnedMessage], as me: PeerID = PeerID(high: 0x0B5E, low: .random(in: 1...1_000_000)), port: Int
     ) async throws -> Conversation.Outcome {

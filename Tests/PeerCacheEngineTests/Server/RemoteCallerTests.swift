@@ -8,9 +8,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Loads that wait on behalf of another peer, which may give up, use an id twice, or go.
+/// Tests loads that run on behalf of another peer, which may cancel, reuse a request ID, or disconnect.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct RemoteCallerTests {
-    /// A loader that holds keys back until they are released or nobody wants them any more.
+    /// A loader that suspends each load until the test releases its key or the load is cancelled.
     private final class HeldLoader: Sendable {
         private let state = Lock<(running: Set<String>, released: Set<String>, calls: Int)>(([], [], 0))
 
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// One peer that owns all keys, and one that only asks. Loads end by themselves long after the test has.
+    /// Runs `body` with one peer that owns all keys and one that only sends requests. The load timeout is far longer than the test.
     private func bench(_ body: (HeldLoader, Cache<String, String>, PeerConnection) async throws -> Void) async throws {
         let loader = HeldLoader()
         try await withCluster(of: 1) { peers in
@@ -58,11 +58,11 @@ import PeerCacheTestTraits
 
     private func cancel(_ connection: PeerConnection, id: UInt64) { connection.post { _, frames in frames.append(cancel: id) } }
 
-    @Test func givingUpOnABatchReleasesItsLoads() async throws {
+    @Test func cancellingBatchCancelsItsLoads() async throws {
         try await bench { loader, cache, connection in
             ask(connection, id: 5, ["a", "b", "c"])
             try await eventually("the loads run") { loader.running == ["a", "b", "c"] }
-            // Somebody else waits for one of them.
+            // A local caller also waits for one of the keys.
             async let other = cache.get("b")
             try await eventually("it is shared") { cache.core.counters.value(.coalescedWaits) == 1 }
             cancel(connection, id: 5)
@@ -73,14 +73,14 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func givingUpReleasesAllThatWaitsUnderAnId() async throws {
+    @Test func cancelAppliesToAllRequestsWithTheSameID() async throws {
         try await bench { loader, cache, connection in
             ask(connection, id: 5, ["a"])
             ask(connection, id: 5, ["b"])
             ask(connection, id: 5, ["c"])
             ask(connection, id: 6, ["d"])
             try await eventually("the loads run") { loader.running == ["a", "b", "c", "d"] }
-            // An answer to one of them leaves the others as they are.
+            // Completing one request does not affect the others with the same ID.
             loader.release("b")
             try await eventually("one has ended") { cache.core.loadsRunning == 3 }
             cancel(connection, id: 5)
@@ -93,7 +93,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aConnectionThatEndsReleasesAllItsLoads() async throws {
+    @Test func closingConnectionCancelsAllItsLoads() async throws {
         try await bench { loader, cache, connection in
             for key in ["a", "b"] { ask(connection, id: 5, [key]) }
             ask(connection, id: 0, ["c"])
