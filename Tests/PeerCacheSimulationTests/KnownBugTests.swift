@@ -32,7 +32,7 @@ import PeerCacheTestTraits
         let cluster = cluster(5)
         cluster.apply(.partition([[0]], for: 600 * second))
         cluster.advance(by: 600 * second)
-        expectAgreement(cluster, within: 15, "one view after the partition")
+        expectAgreement(cluster, within: 15, "views converge after the partition")
     }
 
     @Test("two members that advertise the same address both stay and keep their data") func membersWithSameAddressBothStay() throws {
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
         let cluster = cluster(4)
         cluster.apply(.partition([[0, 1]], for: 7_200 * second))
         cluster.advance(by: 7_200 * second)
-        expectAgreement(cluster, within: 45, "one view after the partition")
+        expectAgreement(cluster, within: 45, "views converge after the partition")
     }
 
     @Test("grafana/mimir#6187, grafana/loki#10172: reused addresses do not merge two clusters") func reusedAddressesDoNotMergeClusters() {
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
         cluster.apply(.crash(7))
         cluster.apply(.start(7))
         cluster.advance(by: 20 * second)
-        expectAgreement(cluster, within: 60, "each cluster by itself")
+        expectAgreement(cluster, within: 60, "the clusters stay separate")
     }
 
     @Test("prometheus/alertmanager#2250: addresses dropped by discovery are not dialled forever") func droppedAddressesAreAbandoned() {
@@ -97,7 +97,7 @@ import PeerCacheTestTraits
         cluster.apply(.discovery(nil, states[kind], for: 30 * second))
         cluster.start()
         cluster.advance(by: 30 * second)
-        expectAgreement(cluster, within: 10, "one view when discovery answers right")
+        expectAgreement(cluster, within: 10, "views converge once discovery recovers")
     }
 
     @Test("cortexproject/cortex#2130, hashicorp/memberlist#157: a name can be reused at another address") func reusedNameIsAccepted() {
@@ -106,7 +106,7 @@ import PeerCacheTestTraits
         cluster.start(seat: 8, name: "peer-1")
         cluster.advance(by: 2 * second)
         #expect(cluster.present.allSatisfy { cluster.view($0).placed.count { $0.name == "peer-1" } >= 1 })
-        expectAgreement(cluster, within: 30, "the newcomer, and the old one gone")
+        expectAgreement(cluster, within: 30, "the new peer replaces the old one")
     }
 
     @Test("caio/foca#31: restarts do not grow the member table without bound") func restartsDoNotGrowMemberTableWithoutBound() {
@@ -160,7 +160,7 @@ import PeerCacheTestTraits
         let cluster = cluster(5)
         cluster.apply(.acceptForDead(3, for: 300 * second))
         cluster.apply(.crash(3))
-        expectAgreement(cluster, within: 15, "the dead one is known")
+        expectAgreement(cluster, within: 15, "the crash is detected")
     }
 
     @Test("prometheus/alertmanager#1412: member records of the maximum size are delivered") func largeRecordsArrive() {

@@ -30,7 +30,7 @@ import PeerCacheTestTraits
         let mean = drawn.reduce(0, +) / Int64(drawn.count)
         #expect(abs(mean - 1_000_000) < 15_000, "PEERCACHE_SEED=\(seed): \(mean)")
         let beyond = drawn.count { $0 > 3_000_000 }
-        #expect(abs(beyond - 9_957) < 600, "e^-3 of them: \(beyond)")
+        #expect(abs(beyond - 9_957) < 600, "a fraction of e^-3 should exceed three times the mean: \(beyond)")
     }
 
     /// A stream delivers each message once and in order despite packet loss, even if the message spans many segments.
@@ -67,9 +67,9 @@ import PeerCacheTestTraits
             cluster.advance(by: 1_500_000_000)
             return (cluster.counts.dead, cluster.counts.inputs)
         }
-        #expect(evidence([.crash(2)]).dead == 2, "a kernel refuses: known within a second and a half")
-        #expect(evidence([.loseHost(2)]).dead == 0, "silence takes longer")
-        #expect(evidence([.acceptForDead(2, for: .max / 8), .crash(2)]).dead == 0, "a proxy that accepts hides it")
+        #expect(evidence([.crash(2)]).dead == 2, "refused connections reveal a crash within 1.5 seconds")
+        #expect(evidence([.loseHost(2)]).dead == 0, "an unresponsive host takes longer to detect")
+        #expect(evidence([.acceptForDead(2, for: .max / 8), .crash(2)]).dead == 0, "a proxy that accepts connections hides the crash")
         #expect(evidence([.pause(2, for: 1_000_000_000)]).dead == 0)
         #expect(evidence([.reset(2)]).dead == 0)
     }
