@@ -23,13 +23,13 @@ struct BroadcastQueue: Sendable {
     var isEmpty: Bool { items.isEmpty }
 
     /// Replaces the member's queued update. If the replaced update carried a record, so does the new one, because some peers may lack it.
-    mutating func add(_ claim: MemberClaim, record: MemberRecord) {
-        var item = Item(claim: claim)
-        if let old = items[claim.id] {
+    mutating func add(_ update: MemberClaim, record: MemberRecord) {
+        var item = Item(claim: update)
+        if let old = items[update.id] {
             order[Self.rank(old)] = nil
             if old.claim.record != nil, item.claim.record == nil { item.claim.record = record }
         }
-        items[claim.id] = item
+        items[update.id] = item
         order[Self.rank(item)] = true
     }
 
@@ -43,22 +43,22 @@ struct BroadcastQueue: Sendable {
     /// `sendsMax`. Updates that do not fit stay queued, and the first is returned regardless of its size. O(claims · count).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberClaim] {
         guard !items.isEmpty else { return [] }
-        var chosen: [Rank] = [], claims: [MemberClaim] = [], left = bytes, skipped = 0
+        var chosen: [Rank] = [], updates: [MemberClaim] = [], left = bytes, skipped = 0
         for rank in order.keys {
-            guard let claim = items[rank.id]?.claim else { continue }
-            let size = claim.encodedBytesBound
-            if size > left, !claims.isEmpty {
+            guard let update = items[rank.id]?.claim else { continue }
+            let size = update.encodedBytesBound
+            if size > left, !updates.isEmpty {
                 skipped += 1
                 if skipped > 8 { break }
                 continue
             }
             left -= size
             chosen.append(rank)
-            claims.append(claim)
-            if left <= 0 || claims.count >= countMax { break }
+            updates.append(update)
+            if left <= 0 || updates.count >= countMax { break }
         }
         for rank in chosen { count(rank, receivers, sendsMax) }
-        return claims
+        return updates
     }
 
     private mutating func count(_ rank: Rank, _ receivers: Int, _ sendsMax: Int) {
@@ -74,13 +74,13 @@ struct BroadcastQueue: Sendable {
     }
 
     private static func rank(_ item: Item) -> Rank {
-        let gravity =
+        let priority =
             switch item.claim.status {
             case .dead: 0
             case .suspect: 1
             case .leaving, .left: 2
             case .alive: 3
             }
-        return Rank(sends: item.sends, gravity: gravity, id: item.claim.id)
+        return Rank(sends: item.sends, gravity: priority, id: item.claim.id)
     }
 }

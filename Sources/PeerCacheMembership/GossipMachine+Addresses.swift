@@ -81,15 +81,15 @@ extension GossipMachine {
     /// Dials a random dead member, which is the only way to heal a partition whose sides have declared each other dead. Most partitions are
     /// short, so this runs every second after a death, then every `retryEvery`, and after 10 minutes every `retryEverySlow`. O(members).
     mutating func retryDeadMember() {
-        let withOld = slowRetryAt <= now
-        if withOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
+        let includesOld = slowRetryAt <= now
+        if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
         var taken: Set<PeerAddress> = []  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
         var dead: [Member] = [], young: [Member] = []
         for member in members.values where member.status == .dead && !taken.contains(member.record.address) {
             let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
             let age = Duration.milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
-            if age >= configuration.retryFastFor, !withOld { continue }
+            if age >= configuration.retryFastFor, !includesOld { continue }
             if age >= Self.unlistedRetryFor, !places.isEmpty, places[member.record.address] == nil { continue }
             guard links[member.record.id] == nil, canDial(member.record.address) else { continue }
             dead.append(member)
@@ -105,8 +105,8 @@ extension GossipMachine {
 
     /// Brings the next retry forward because a member has just been declared dead.
     mutating func retrySoon() {
-        let soon = now + random.around(retryEveryYoung)
-        retryAt = retryAt.map { min($0, soon) }
+        let nextRetry = now + random.around(retryEveryYoung)
+        retryAt = retryAt.map { min($0, nextRetry) }
     }
 
     private var retryEveryYoung: Duration { min(.seconds(1), configuration.retryEvery) }

@@ -48,12 +48,12 @@ extension GossipMachine {
             incarnation: member.record.incarnation, openedAt: now, generation: nextGeneration(), sequence: sequence, isWatched: isWatched)
         cases[peer] = new
         trace(.caseOpened(peer))
-        let question = GossipMessage.ping(sequence: new.sequence, placement: digest, claims: [])
-        for open in links[peer]?.open ?? [] { send(question, to: peer, on: open.id) }
+        let request = GossipMessage.ping(sequence: new.sequence, placement: digest, claims: [])
+        for open in links[peer]?.open ?? [] { send(request, to: peer, on: open.id) }
         after(Self.caseLimit, .caseReview(peer, generation: new.generation))
         guard isWatched else { return true }
         let accused = cases.keys
-        for other in randomMembers(Self.selfCheckMembers, except: accused) { post(question, to: other) }
+        for other in randomMembers(Self.selfCheckMembers, except: accused) { post(request, to: other) }
         after(random.duration(upTo: configuration.redialJitter), .caseDial(peer, generation: new.generation))
         return true
     }
@@ -161,9 +161,9 @@ extension GossipMachine {
     /// Declares the crash if a majority of the unsuspected watchers have voted. With more than two members, this takes at least two votes.
     private mutating func count(votesAbout peer: PeerID) {
         guard let current = cases[peer], let member = members[peer] else { return }
-        let able = watchers(of: peer).filter { id in id == me.id || members[id]?.status == .alive && cases[id] == nil }
-        let votes = able.filter { id in current.votes[id].map { now - $0 <= configuration.voteValidFor } ?? false }
-        guard votes.count >= max(able.count / 2 + 1, memberCount > 2 ? 2 : 1) else { return }
+        let eligible = watchers(of: peer).filter { id in id == me.id || members[id]?.status == .alive && cases[id] == nil }
+        let votes = eligible.filter { id in current.votes[id].map { now - $0 <= configuration.voteValidFor } ?? false }
+        guard votes.count >= max(eligible.count / 2 + 1, memberCount > 2 ? 2 : 1) else { return }
         trace(.crashProven(peer, by: votes.map(\.originTag)))
         cases[peer] = nil
         declareDead(member, .crashed)

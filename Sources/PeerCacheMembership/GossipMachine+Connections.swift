@@ -26,8 +26,8 @@ extension GossipMachine {
         guard let member = members[peer] else {
             // The record was rejected. If its origin tag is taken, send the holder's record so that the peer generates a new ID.
             postpone(dial, atLeast: Self.pauseAfterGoodbye)
-            if let holder = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
-                send(.claims(placement: digest, [MemberClaim(holder, withRecord: true)]), to: peer, on: id)
+            if let existing = originTags[peer.originTag].flatMap({ members[$0] }), record.problem == nil {
+                send(.claims(placement: digest, [MemberClaim(existing, withRecord: true)]), to: peer, on: id)
             }
             return effects.append(.close(id, .protocolError))
         }
@@ -81,7 +81,7 @@ extension GossipMachine {
         } else if member.status == .suspect {
             send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: id)
         }
-        if let verdict = links[peer]?.verdict { send(.claims(placement: digest, [verdict]), to: peer, on: id) }
+        if let report = links[peer]?.verdict { send(.claims(placement: digest, [report]), to: peer, on: id) }
         if let current = probe, current.target == peer, let dialledAt, dialledAt >= current.startedAt { probeSucceeded(measured: false) }
         connectedInCase(peer, on: id, dialledAt: dialledAt)
         let waiting = links.change(peer) { Swift.exchange(&$0.waiting, with: []) }
@@ -89,21 +89,21 @@ extension GossipMachine {
         if isFirst, !Self.isInbound(id) { sendDigest(to: peer) }
     }
 
-    mutating func ended(_ id: ConnectionID, _ evidence: Evidence) {
+    mutating func ended(_ id: ConnectionID, _ outcome: Evidence) {
         dropSyncs(on: id)
-        guard let peer = connections[id], var link = links[peer] else { return endedByUs(id, evidence) }
+        guard let peer = connections[id], var link = links[peer] else { return endedByUs(id, outcome) }
         connections[id] = nil
         link.open.removeAll { $0.id == id }
         links[peer] = link
-        if case .closedByPeer(.clockSkew) = evidence, let member = members[peer] { refusedForClock(by: member) }
+        if case .closedByPeer(.clockSkew) = outcome, let member = members[peer] { refusedForClock(by: member) }
         guard let member = members[peer], member.status.isPresent else {
             if link.open.isEmpty { links[peer] = nil }
             return
         }
         // The member's own goodbye is authoritative, and its `left` update may have been lost.
-        if case .closedByPeer(.leaving) = evidence { return declareLeft(member) }
+        if case .closedByPeer(.leaving) = outcome { return declareLeft(member) }
         var wait = random.duration(upTo: configuration.redialJitter)
-        switch evidence {
+        switch outcome {
         case .resetByPeer, .closedByPeer(nil): broke(member)
         case .timedOut:
             probeOutOfTurn(peer)
@@ -116,8 +116,8 @@ extension GossipMachine {
     }
 
     /// Accepts a `leaving` goodbye on a locally closed connection, because the sender may not have known that it was being closed.
-    private mutating func endedByUs(_ id: ConnectionID, _ evidence: Evidence) {
-        guard case .closedByPeer(.leaving) = evidence, let peer = closed.last(where: { $0.id == id })?.peer, let member = members[peer],
+    private mutating func endedByUs(_ id: ConnectionID, _ outcome: Evidence) {
+        guard case .closedByPeer(.leaving) = outcome, let peer = closed.last(where: { $0.id == id })?.peer, let member = members[peer],
             member.status.isPresent
         else { return }
         declareLeft(member)
@@ -158,11 +158,11 @@ extension GossipMachine {
                 kept.append(connection)
             }
         }
-        let lively = kept.filter { !isStuck($0) }
-        if lively.count > 1 {
+        let responsive = kept.filter { !isStuck($0) }
+        if responsive.count > 1 {
             let isLower = me.id < peer
-            let survivor = lively.first { Self.isInbound($0.id) != isLower } ?? lively[0]
-            for connection in lively where connection.id != survivor.id && !Self.isInbound(connection.id) {
+            let survivor = responsive.first { Self.isInbound($0.id) != isLower } ?? responsive[0]
+            for connection in responsive where connection.id != survivor.id && !Self.isInbound(connection.id) {
                 close(connection.id, of: peer, .duplicate)
             }
         }

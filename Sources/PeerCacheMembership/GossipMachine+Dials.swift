@@ -89,29 +89,29 @@ extension GossipMachine {
 
     /// Records which peer responded at a discovered address, and resets the address's backoff.
     mutating func settlePlace(_ dial: Dial, answeredBy peer: PeerID) {
-        places.change(dial.address) { place in
-            place.answered = peer
-            place.backoff = configuration.backoffMin
-            place.dialAt = now
+        places.change(dial.address) { seed in
+            seed.answered = peer
+            seed.backoff = configuration.backoffMin
+            seed.dialAt = now
             placesChanged = true
         }
     }
 
     /// Delays the next dial to a discovered address and doubles its backoff.
     mutating func postpone(_ dial: Dial?, atLeast pause: Duration) {
-        guard let dial, let place = places[dial.address] else { return }
-        let jitter = random.duration(upTo: place.backoff / 4)
-        places.change(dial.address) { place in
-            place.dialAt = now + max(pause, place.backoff) + jitter
-            place.backoff = min(configuration.backoffMax, place.backoff * 2)
+        guard let dial, let seed = places[dial.address] else { return }
+        let jitter = random.duration(upTo: seed.backoff / 4)
+        places.change(dial.address) { seed in
+            seed.dialAt = now + max(pause, seed.backoff) + jitter
+            seed.backoff = min(configuration.backoffMax, seed.backoff * 2)
         }
     }
 
     /// Handles a dial that ended without a successful handshake.
-    mutating func failed(_ dial: Dial, _ evidence: Evidence) {
+    mutating func failed(_ dial: Dial, _ outcome: Evidence) {
         postpone(dial, atLeast: .zero)
         var isRejection = false, rest: Duration?
-        switch evidence {
+        switch outcome {
         case .refused: isRejection = true
         case .foreign(.isSelf):
             meetMyself(at: dial.address)
@@ -145,23 +145,23 @@ extension GossipMachine {
     mutating func dialPlaces() {
         guard stage == .joined, !places.isEmpty else { return }
         var room = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
-        while room > 0, let address = nextPlace(), let place = places[address], place.dialAt <= now {
+        while room > 0, let address = nextPlace(), let seed = places[address], seed.dialAt <= now {
             room -= 1
             places.change(address) { $0.isDialling = true }
             startDial(to: address, .candidate, expecting: nil, limit: configuration.dialLimit)
         }
-        if room > 0, let address = nextPlace(), let place = places[address] { wakePlaces(at: place.dialAt) }
-        if let rested = ownAddresses.values.filter({ $0 > now }).min() { wakePlaces(at: rested) }
+        if room > 0, let address = nextPlace(), let seed = places[address] { wakePlaces(at: seed.dialAt) }
+        if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() { wakePlaces(at: cooldownEnd) }
     }
 
     private mutating func wakePlaces(at time: Instant) { placesAt = placesAt.map { min($0, time) } ?? time }
 
     private func nextPlace() -> PeerAddress? {
         var best: (at: Instant, rank: UInt64, address: PeerAddress)?
-        for (address, place) in zip(places.keys, places.values) where !place.isKnown && !place.isDialling && canDial(address) {
-            let at = max(place.dialAt, now)
-            if let best, best.at < at || best.at == at && best.rank <= place.rank { continue }
-            best = (at, place.rank, address)
+        for (address, seed) in zip(places.keys, places.values) where !seed.isKnown && !seed.isDialling && canDial(address) {
+            let at = max(seed.dialAt, now)
+            if let best, best.at < at || best.at == at && best.rank <= seed.rank { continue }
+            best = (at, seed.rank, address)
         }
         return best?.address
     }

@@ -36,23 +36,23 @@ extension GossipMachine {
 
     private mutating func takePlaces(at addresses: [PeerAddress]) {
         guard stage == .joined, !addresses.isEmpty else { return }
-        var answer = SortedMap<PeerAddress, Place>()
+        var resolved = SortedMap<PeerAddress, Place>()
         var dropped = 0
-        for address in addresses where answer[address] == nil && address.port > 0 && !address.host.isEmpty {
-            guard answer.count < configuration.candidatesMax else {
+        for address in addresses where resolved[address] == nil && address.port > 0 && !address.host.isEmpty {
+            guard resolved.count < configuration.candidatesMax else {
                 dropped += 1
                 continue
             }
-            answer[address] = places[address] ?? newPlace(at: address)
+            resolved[address] = places[address] ?? newPlace(at: address)
         }
         if dropped > 0 { effects.append(.trace(.candidatesDropped(dropped))) }
-        guard !answer.isEmpty else { return }
-        places = answer
+        guard !resolved.isEmpty else { return }
+        places = resolved
         refreshPlaces()
         dialPlaces()
         // The discovery interval is shorter while the result contains unknown addresses.
-        let sooner = now + random.around(resolvePeriod)
-        if let due = resolveAt, sooner < due { resolveAt = sooner }
+        let nextResolve = now + random.around(resolvePeriod)
+        if let due = resolveAt, nextResolve < due { resolveAt = nextResolve }
     }
 
     private func newPlace(at address: PeerAddress) -> Place {
@@ -66,8 +66,8 @@ extension GossipMachine {
         var taken = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
         let members = members
-        places.updateAll { address, place in
-            place.isKnown = taken.contains(address) || place.answered.flatMap { members[$0]?.status.isPresent } ?? false
+        places.updateAll { address, seed in
+            seed.isKnown = taken.contains(address) || seed.answered.flatMap { members[$0]?.status.isPresent } ?? false
         }
     }
 
@@ -105,13 +105,13 @@ extension GossipMachine {
     /// Temporarily skips an address that does not belong to this cluster, and warns about it at most once per `warningEvery`.
     mutating func meetForeigner(at address: PeerAddress, _ reason: ForeignReason) {
         let restUntil = now + rest(after: reason)
-        if let place = places[address] { places[address]?.dialAt = max(place.dialAt, restUntil) }
+        if let entry = places[address] { places[address]?.dialAt = max(entry.dialAt, restUntil) }
         if let known = foreign[address], now - known.warnedAt < configuration.warningEvery {
             foreign.change(address) { ($0.restUntil, $0.reason) = (restUntil, reason) }
             return
         }
         if foreign.count >= configuration.candidatesMax {
-            foreign.removeAll { _, place in now - place.warnedAt >= configuration.warningEvery }
+            foreign.removeAll { _, entry in now - entry.warnedAt >= configuration.warningEvery }
             // Skip the warning, because it cannot be rate-limited without being recorded.
             if foreign.count >= configuration.candidatesMax { return }
         }
@@ -127,8 +127,8 @@ extension GossipMachine {
     /// Handles a member closing its connection because of clock skew.
     mutating func refusedForClock(by member: Member) {
         let restUntil = now + rest(after: .clock)
-        places.updateAll { _, place in
-            if place.answered == member.record.id { place.dialAt = max(place.dialAt, restUntil) }
+        places.updateAll { _, seed in
+            if seed.answered == member.record.id { seed.dialAt = max(seed.dialAt, restUntil) }
         }
         meetForeigner(at: member.record.address, .clock)
     }
@@ -136,7 +136,7 @@ extension GossipMachine {
     /// Returns when an address with a skewed clock may be dialled again, because every handshake would fail until then. Other rejections do
     /// not suspend dials, because some of them are evidence of a crash.
     func clockRest(of address: PeerAddress) -> Instant? {
-        guard let place = foreign[address], place.reason == .clock, place.restUntil > now else { return nil }
-        return place.restUntil
+        guard let entry = foreign[address], entry.reason == .clock, entry.restUntil > now else { return nil }
+        return entry.restUntil
     }
 }

@@ -49,9 +49,9 @@ extension GossipMachine {
 
     /// Returns the earliest time for the next flush. Flushes are at least 20 ms apart, and limited to 10 per second on average.
     private mutating func flushTime() -> Instant {
-        let earned = (now - flushTokensAt).nanosecondsSaturating / Self.flushTokenEvery.nanosecondsSaturating
-        if earned > 0 {
-            flushTokens = Int(min(Int64(Self.flushTokensMax), Int64(flushTokens) + min(earned, Int64(Self.flushTokensMax))))
+        let newTokens = (now - flushTokensAt).nanosecondsSaturating / Self.flushTokenEvery.nanosecondsSaturating
+        if newTokens > 0 {
+            flushTokens = Int(min(Int64(Self.flushTokensMax), Int64(flushTokens) + min(newTokens, Int64(Self.flushTokensMax))))
             flushTokensAt = now
         }
         let next = flushTokens > 0 ? now : flushTokensAt + Self.flushTokenEvery
@@ -69,17 +69,17 @@ extension GossipMachine {
 
     private mutating func sendClaims(to receivers: [PeerID], bytes: Int) {
         guard !receivers.isEmpty, !queue.isEmpty else { return }
-        let claims = queue.next(bytes: bytes, countMax: Self.claimsMax, receivers: receivers.count, sendsMax: sendsMax)
-        if claims.isEmpty { return }
-        for peer in receivers { post(.claims(placement: digest, claims), to: peer) }
+        let updates = queue.next(bytes: bytes, countMax: Self.claimsMax, receivers: receivers.count, sendsMax: sendsMax)
+        if updates.isEmpty { return }
+        for peer in receivers { post(.claims(placement: digest, updates), to: peer) }
     }
 
     /// Sends the member's state to every connected peer. These sends do not count towards the update's send limit.
     mutating func tellAll(_ id: PeerID) {
         guard let member = members[id] else { return }
-        let claims = [MemberClaim(member, withRecord: true)]
+        let updates = [MemberClaim(member, withRecord: true)]
         for (peer, link) in zip(links.keys, links.values) where peer != id {
-            if let connection = preferred(link) { send(.claims(placement: digest, claims), to: peer, on: connection) }
+            if let connection = preferred(link) { send(.claims(placement: digest, updates), to: peer, on: connection) }
         }
     }
 
@@ -88,13 +88,13 @@ extension GossipMachine {
     /// Returns up to `count` distinct random members other than this peer. They are sampled from `links`, which contains mostly present
     /// members, because after many restarts most table entries are departed members.
     mutating func randomMembers(
-        _ count: Int, except excluded: [PeerID], where suits: (Member) -> Bool = { $0.status.isPresent }
+        _ count: Int, except excluded: [PeerID], where isEligible: (Member) -> Bool = { $0.status.isPresent }
     ) -> [PeerID] {
         let ids = links.keys
         guard count > 0, !ids.isEmpty else { return [] }
         var chosen: [PeerID] = []
         if ids.count <= 4 * (count + excluded.count) + 16 {
-            var all = ids.filter { id in id != me.id && !excluded.contains(id) && members[id].map(suits) ?? false }
+            var all = ids.filter { id in id != me.id && !excluded.contains(id) && members[id].map(isEligible) ?? false }
             while chosen.count < count, !all.isEmpty {
                 let index = random.below(all.count)
                 chosen.append(all[index])
@@ -105,7 +105,7 @@ extension GossipMachine {
         }
         for _ in 0..<8 * (count + 2) where chosen.count < count {
             let id = ids[random.below(ids.count)]
-            if id != me.id, !excluded.contains(id), !chosen.contains(id), members[id].map(suits) ?? false { chosen.append(id) }
+            if id != me.id, !excluded.contains(id), !chosen.contains(id), members[id].map(isEligible) ?? false { chosen.append(id) }
         }
         return chosen
     }

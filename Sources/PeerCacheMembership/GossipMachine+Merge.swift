@@ -24,9 +24,9 @@ extension Member {
         }
         if record.incarnation != other.record.incarnation { return newer }
         // If two peers declared the same death, use the later timestamp, so that all peers purge the member at the same hour.
-        let mine = (rank, since, cause?.rawValue ?? 0), theirs = (other.rank, other.since, other.cause?.rawValue ?? 0)
-        let stronger = theirs > mine ? other : self
-        return Member(record, status: stronger.status, cause: stronger.cause, since: stronger.since)
+        let local = (rank, since, cause?.rawValue ?? 0), remote = (other.rank, other.since, other.cause?.rawValue ?? 0)
+        let winner = remote > local ? other : self
+        return Member(record, status: winner.status, cause: winner.cause, since: winner.since)
     }
 }
 
@@ -54,98 +54,100 @@ extension GossipMachine {
     }
 
     /// Merges gossip updates, and fetches any missing records that they refer to. Returns `true` if an update accuses this peer.
-    mutating func take(_ claims: [MemberClaim], from teller: PeerID, on connection: ConnectionID) -> Bool {
-        guard claims.count <= configuration.membersMax else {
-            trace(.messageTooLarge(from: teller, members: claims.count))
+    mutating func take(_ updates: [MemberClaim], from sender: PeerID, on connection: ConnectionID) -> Bool {
+        guard updates.count <= configuration.membersMax else {
+            trace(.messageTooLarge(from: sender, members: updates.count))
             return false
         }
-        var lacking: [PeerID] = [], isAccused = false
-        for claim in claims {
-            if claim.id == me.id {
+        var missing: [PeerID] = [], isAccused = false
+        for update in updates {
+            if update.id == me.id {
                 // Fetch the record of the process that seems to share this peer's ID, to learn its address.
-                if claim.record == nil, claim.status != .left, isOfTwin(claim), maySeekTwin { lacking.append(me.id) }
-                if hearOfMyself(claim) { isAccused = true }
-            } else if let record = claim.record {
-                merge(Member(record, status: claim.status, cause: claim.cause, since: claim.since), .news(teller, accuser: claim.accuser))
-            } else if let known = members[claim.id], known.record.hlc == claim.content {
+                if update.record == nil, update.status != .left, isOfTwin(update), maySeekTwin { missing.append(me.id) }
+                if hearOfMyself(update) { isAccused = true }
+            } else if let record = update.record {
+                merge(
+                    Member(record, status: update.status, cause: update.cause, since: update.since), .news(sender, accuser: update.accuser))
+            } else if let known = members[update.id], known.record.hlc == update.content {
                 var record = known.record
-                record.incarnation = claim.incarnation
-                merge(Member(record, status: claim.status, cause: claim.cause, since: claim.since), .news(teller, accuser: claim.accuser))
-            } else if isNews(claim), lacking.count < Self.fetchesPerMessage {
-                lacking.append(claim.id)
+                record.incarnation = update.incarnation
+                merge(
+                    Member(record, status: update.status, cause: update.cause, since: update.since), .news(sender, accuser: update.accuser))
+            } else if isNews(update), missing.count < Self.fetchesPerMessage {
+                missing.append(update.id)
             }
         }
-        if !lacking.isEmpty { send(.fetch(lacking), to: teller, on: connection) }
+        if !missing.isEmpty { send(.fetch(missing), to: sender, on: connection) }
         return isAccused
     }
 
-    private func isNews(_ claim: MemberClaim) -> Bool {
-        if !claim.status.isPresent, claim.since < departedCutoff { return false }
-        guard let known = members[claim.id] else { return true }
-        return known.status != .left && claim.incarnation > known.record.incarnation
+    private func isNews(_ update: MemberClaim) -> Bool {
+        if !update.status.isPresent, update.since < departedCutoff { return false }
+        guard let known = members[update.id] else { return true }
+        return known.status != .left && update.incarnation > known.record.incarnation
     }
 
     /// Merges an entry into the table if it supersedes the local one.
-    mutating func merge(_ heard: Member, _ source: Source) {
-        let id = heard.record.id
-        if let problem = heard.record.problem { return trace(.recordRefused(id, problem)) }
+    mutating func merge(_ received: Member, _ source: Source) {
+        let id = received.record.id
+        if let problem = received.record.problem { return trace(.recordRefused(id, problem)) }
         if id == me.id {
-            hearOfMyself(MemberClaim(heard, withRecord: true))
+            hearOfMyself(MemberClaim(received, withRecord: true))
             return
         }
-        let theirs = normalized(heard)
+        let remote = normalized(received)
         // Departed members are purged every hour. Do not add one back from a peer that has not purged it yet.
-        if !theirs.status.isPresent, theirs.since < departedCutoff { return }
-        let mine = members[id]
-        let result = mine?.joined(with: theirs) ?? theirs
-        guard result != mine else {
-            if case .news(_, let accuser) = source, let mine, theirs.status == .suspect, mine.status == .suspect,
-                mine.record.incarnation == theirs.record.incarnation
+        if !remote.status.isPresent, remote.since < departedCutoff { return }
+        let local = members[id]
+        let result = local?.joined(with: remote) ?? remote
+        guard result != local else {
+            if case .news(_, let accuser) = source, let local, remote.status == .suspect, local.status == .suspect,
+                local.record.incarnation == remote.record.incarnation
             {
-                heardSuspicion(of: id, mine.record.incarnation, by: accuser)
+                heardSuspicion(of: id, local.record.incarnation, by: accuser)
             }
             return
         }
-        if let mine, mine.status.isPresent, result.status == .dead, !configuration.isObserver {
+        if let local, local.status.isPresent, result.status == .dead, !configuration.isObserver {
             switch source {
-            case .news(let teller, _): if isFresh(id) { return doubt(theirs, from: teller) }
-            case .table(let teller): if mine.status == .alive || isFresh(id) { return distrust(theirs, mine, from: teller) }
+            case .news(let sender, _): if isFresh(id) { return doubt(remote, from: sender) }
+            case .table(let sender): if local.status == .alive || isFresh(id) { return distrust(remote, local, from: sender) }
             case .firstHand: break
             }
         }
-        if result.status.isPresent, mine?.status.isPresent != true, let holder = originTags[id.originTag], holder != id {
+        if result.status.isPresent, local?.status.isPresent != true, let existing = originTags[id.originTag], existing != id {
             // The origin tag is already taken. The peer that started later must generate a new ID.
-            if holder == me.id { seekTwin(result.record) }
-            return trace(.originTagTaken(id: id, holder: holder))
+            if existing == me.id { seekTwin(result.record) }
+            return trace(.originTagTaken(id: id, holder: existing))
         }
-        guard mine != nil || makeRoom(for: theirs) else { return }
-        adopt(result, over: mine, source)
+        guard local != nil || makeRoom(for: remote) else { return }
+        adopt(result, over: local, source)
     }
 
     /// Challenges or suspects a member that a full sync reports as dead, because the report may date from a partition.
-    private mutating func distrust(_ verdict: Member, _ mine: Member, from teller: PeerID) {
-        if isFresh(verdict.record.id) { doubt(verdict, from: teller) } else { suspect(mine, verdict: verdict) }
+    private mutating func distrust(_ report: Member, _ local: Member, from sender: PeerID) {
+        if isFresh(report.record.id) { doubt(report, from: sender) } else { suspect(local, verdict: report) }
     }
 
     /// Applies a death report after the member has failed to respond to its challenges.
-    mutating func apply(_ verdict: Member, accuser: UInt32) {
-        guard let mine = members[verdict.record.id] else { return }
-        let result = mine.joined(with: verdict)
-        if result != mine { adopt(result, over: mine, .news(me.id, accuser: accuser)) }
+    mutating func apply(_ report: Member, accuser: UInt32) {
+        guard let local = members[report.record.id] else { return }
+        let result = local.joined(with: report)
+        if result != local { adopt(result, over: local, .news(me.id, accuser: accuser)) }
     }
 
-    private mutating func adopt(_ result: Member, over mine: Member?, _ source: Source) {
+    private mutating func adopt(_ result: Member, over local: Member?, _ source: Source) {
         let id = result.record.id
-        put(result, over: mine)
+        put(result, over: local)
         var accuser: UInt32 = 0
         if case .news(_, let other) = source { accuser = other }
         if result.status == .suspect, !configuration.isObserver { heardSuspicion(of: id, result.record.incarnation, by: accuser) }
         if case .table = source, !spreadsTables { return }
-        let isNew = mine?.record.hlc != result.record.hlc
+        let isNew = local?.record.hlc != result.record.hlc
         var isFirstHand = false
         if case .firstHand = source { isFirstHand = true }
-        let isUrgent = mine.map { $0.status != result.status } ?? isFirstHand
-        spread(id, withRecord: isNew || mine?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
+        let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
+        spread(id, withRecord: isNew || local?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
     }
 
     /// Whether entries from a full sync are gossiped. They are not right after joining, because the other members already know them.
@@ -160,12 +162,12 @@ extension GossipMachine {
     }
 
     /// Sanitizes a received entry, so that only `dead` members have a cause and no departure time is in the future.
-    private func normalized(_ heard: Member) -> Member {
-        var member = heard
-        if heard.status != .dead { member.cause = nil } else if heard.cause == nil { member.cause = .silent }
+    private func normalized(_ received: Member) -> Member {
+        var member = received
+        if received.status != .dead { member.cause = nil } else if received.cause == nil { member.cause = .silent }
         // Observers ignore suspicions, because they would not be notified when one is lifted.
-        if configuration.isObserver, heard.status == .suspect { member.status = .alive }
-        member.since = heard.status.isPresent ? 0 : min(heard.since, now.hlc)
+        if configuration.isObserver, received.status == .suspect { member.status = .alive }
+        member.since = received.status.isPresent ? 0 : min(received.since, now.hlc)
         return member
     }
 

@@ -9,24 +9,24 @@ extension GossipMachine {
     mutating func receive(_ message: GossipMessage, from peer: PeerID, on connection: ConnectionID) {
         guard note(peer, heardOn: connection) else { return }
         switch message {
-        case .ping(let sequence, let placement, let claims):
-            let isAccused = take(claims, from: peer, on: connection)
-            var told = takeClaims()
-            if isAccused { tellOfMyself(&told) }
-            send(.ack(sequence: sequence, placement: digest, claims: told), to: peer, on: connection)
+        case .ping(let sequence, let placement, let updates):
+            let isAccused = take(updates, from: peer, on: connection)
+            var outgoing = takeClaims()
+            if isAccused { tellOfMyself(&outgoing) }
+            send(.ack(sequence: sequence, placement: digest, claims: outgoing), to: peer, on: connection)
             comparePlacement(placement, with: peer)
-        case .ack(let sequence, let placement, let claims):
-            hear(claims, from: peer, on: connection)
+        case .ack(let sequence, let placement, let updates):
+            hear(updates, from: peer, on: connection)
             answered(sequence, by: peer)
             comparePlacement(placement, with: peer)
-        case .nack(let sequence, let claims):
-            hear(claims, from: peer, on: connection)
+        case .nack(let sequence, let updates):
+            hear(updates, from: peer, on: connection)
             nacked(sequence)
-        case .relay(let sequence, let target, let claims):
-            hear(claims, from: peer, on: connection)
+        case .relay(let sequence, let target, let updates):
+            hear(updates, from: peer, on: connection)
             relay(sequence, to: target, for: peer)
-        case .claims(let placement, let claims):
-            hear(claims, from: peer, on: connection)
+        case .claims(let placement, let updates):
+            hear(updates, from: peer, on: connection)
             comparePlacement(placement, with: peer)
         case .accusation(let accusation): heard(accusation, from: peer)
         case .digest(let digest):
@@ -34,7 +34,7 @@ extension GossipMachine {
         case .ranges(let cutoff, let sums): compare(sums, cutoff, with: peer, on: connection)
         case .summary(let summary): compare(summary, with: peer, on: connection)
         case .fetch(let ids): answerFetch(of: ids, from: peer, on: connection)
-        case .sync(let theirs): takeTable(theirs, from: peer, on: connection)
+        case .sync(let remote): takeTable(remote, from: peer, on: connection)
         case .unreachable(let address): heardUnreachable(address)
         }
     }
@@ -75,8 +75,8 @@ extension GossipMachine {
     }
 
     /// Starts a full sync if all placement digests received for a second differed from ours. Updates in flight would have arrived by then.
-    private mutating func comparePlacement(_ theirs: UInt64, with peer: PeerID) {
-        if theirs == digest {
+    private mutating func comparePlacement(_ remote: UInt64, with peer: PeerID) {
+        if remote == digest {
             differsSince = nil
         } else if let since = differsSince {
             if now - since < Self.compareEvery { return }
@@ -89,52 +89,52 @@ extension GossipMachine {
 
     // MARK: Updates about this peer
 
-    private mutating func tellOfMyself(_ claims: inout [MemberClaim]) {
-        claims.removeAll { $0.id == me.id }
+    private mutating func tellOfMyself(_ updates: inout [MemberClaim]) {
+        updates.removeAll { $0.id == me.id }
         guard let member = members[me.id] else { return }
-        claims.insert(MemberClaim(member, withRecord: false), at: 0)
+        updates.insert(MemberClaim(member, withRecord: false), at: 0)
     }
 
     /// Merges gossip updates, and replies with this peer's own state if one of them accuses it.
-    private mutating func hear(_ heard: [MemberClaim], from peer: PeerID, on connection: ConnectionID) {
-        guard take(heard, from: peer, on: connection) else { return }
-        var claims: [MemberClaim] = []
-        tellOfMyself(&claims)
-        send(.claims(placement: digest, claims), to: peer, on: connection)
+    private mutating func hear(_ received: [MemberClaim], from peer: PeerID, on connection: ConnectionID) {
+        guard take(received, from: peer, on: connection) else { return }
+        var updates: [MemberClaim] = []
+        tellOfMyself(&updates)
+        send(.claims(placement: digest, updates), to: peer, on: connection)
     }
 
     /// Handles an update about this peer. Returns `true` if it is an accusation, in which case the sender should get a reply.
-    @discardableResult mutating func hearOfMyself(_ heard: MemberClaim) -> Bool {
-        let incarnation = heard.incarnation
+    @discardableResult mutating func hearOfMyself(_ received: MemberClaim) -> Bool {
+        let incarnation = received.incarnation
         // `left` is final and cannot be refuted. The only remedy is a new ID.
-        if heard.status == .left {
+        if received.status == .left {
             suspectTwin()
             return false
         }
-        if isOfTwin(heard) {
-            seekTwin(heard.record)
+        if isOfTwin(received) {
+            seekTwin(received.record)
             // Peers keep the first record that they see for an incarnation, so the process that keeps the ID announces a higher one.
-            if heard.content > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
+            if received.content > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
         }
-        guard heard.status == .dead || heard.status == .suspect else { return false }
+        guard received.status == .dead || received.status == .suspect else { return false }
         // A suspect keeps its slots but a dead member loses them, so a death matters even if the earlier suspicion was already refuted.
-        let isNewVerdict = heard.status == .dead && incarnation > deadIncarnation
+        let isNewDeathReport = received.status == .dead && incarnation > deadIncarnation
         if incarnation >= me.incarnation {
             raiseIncarnation(above: incarnation)
             changeHealth(by: 1)
-        } else if isNewVerdict {
+        } else if isNewDeathReport {
             raiseIncarnation(above: me.incarnation)  // Confirms that this peer has seen the death report.
         }
-        if isNewVerdict {
+        if isNewDeathReport {
             deadIncarnation = incarnation
             emit(.selfRefuted)
         }
         return true
     }
 
-    /// Announces this peer's record with an incarnation higher than both `heard` and the current one.
-    mutating func raiseIncarnation(above heard: UInt32, withRecord: Bool = false) {
-        let (next, overflow) = max(heard, me.incarnation).addingReportingOverflow(1)
+    /// Announces this peer's record with an incarnation higher than both `received` and the current one.
+    mutating func raiseIncarnation(above received: UInt32, withRecord: Bool = false) {
+        let (next, overflow) = max(received, me.incarnation).addingReportingOverflow(1)
         // The maximum incarnation cannot be superseded. The only remedy is a new ID.
         if overflow { suspectTwin() }
         me.incarnation = overflow ? .max : next
@@ -142,8 +142,8 @@ extension GossipMachine {
     }
 
     /// Whether the update describes a state that this peer never issued, which means that another process uses the same ID.
-    func isOfTwin(_ heard: MemberClaim) -> Bool {
-        if heard.incarnation != me.incarnation { return heard.incarnation > me.incarnation }
-        return heard.content != me.hlc || (heard.status == .leaving && stage != .leaving)
+    func isOfTwin(_ received: MemberClaim) -> Bool {
+        if received.incarnation != me.incarnation { return received.incarnation > me.incarnation }
+        return received.content != me.hlc || (received.status == .leaving && stage != .leaving)
     }
 }

@@ -14,18 +14,18 @@ extension GossipMachine {
 
     mutating func answer(_ message: GossipMessage, of observer: PeerID, on connection: ConnectionID) {
         switch message {
-        case .digest(let theirs): compare(theirs, withObserver: observer, on: connection)
+        case .digest(let remote): compare(remote, withObserver: observer, on: connection)
         case .fetch(let ids): answerFetch(of: ids, from: observer, on: connection)
         default: break
         }
     }
 
     /// Sends a summary of the whole table if the digests differ. An observer has nothing to contribute, and fetches the records it lacks.
-    private mutating func compare(_ theirs: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
-        if theirs.cutoff != departedCutoff {
+    private mutating func compare(_ remote: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
+        if remote.cutoff != departedCutoff {
             return send(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: observer, on: connection)
         }
-        if theirs.low == digest, theirs.high == secondSum { return }
+        if remote.low == digest, remote.high == secondSum { return }
         sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)
     }
 
@@ -46,11 +46,11 @@ extension GossipMachine {
 
     /// Removes members that have been missing from complete summaries for several seconds. If the whole cluster was replaced while this
     /// observer was disconnected, no remaining peer could report their departure.
-    mutating func dropUnlisted(_ theirs: TableSummary, _ cutoff: UInt64) {
-        let listed = Set(theirs.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
+    mutating func dropUnlisted(_ remote: TableSummary, _ cutoff: UInt64) {
+        let listed = Set(remote.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
         for member in members.values where isListed(member, cutoff) {
             let id = member.record.id
-            guard theirs.from <= id, id <= theirs.through else { continue }
+            guard remote.from <= id, id <= remote.through else { continue }
             if listed.contains(id) {
                 unlisted[id] = nil
             } else if let since = unlisted[id] {
@@ -64,10 +64,10 @@ extension GossipMachine {
     }
 
     /// Adopts the peer's purge cutoff, whether it is earlier or later than the local one, and repeats the sync.
-    mutating func takeCutoff(_ theirs: TableDigest, of peer: PeerID) {
-        guard theirs.cutoff != departedCutoff else { return }
-        departedCutoff = theirs.cutoff
-        for member in departed() where member.since < theirs.cutoff { drop(member) }
+    mutating func takeCutoff(_ remote: TableDigest, of peer: PeerID) {
+        guard remote.cutoff != departedCutoff else { return }
+        departedCutoff = remote.cutoff
+        for member in departed() where member.since < remote.cutoff { drop(member) }
         links.change(peer) { $0.syncedAt = nil }
         sendDigest(to: peer)
     }

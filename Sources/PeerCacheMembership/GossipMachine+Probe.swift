@@ -136,12 +136,12 @@ extension GossipMachine {
 
     // MARK: Relaying
 
-    mutating func relay(_ asked: UInt64, to target: PeerID, for asker: PeerID) {
+    mutating func relay(_ requestSequence: UInt64, to target: PeerID, for requester: PeerID) {
         guard target != me.id, members[target]?.status.isPresent == true, relays.count < Self.relaysMax else {
-            return post(.nack(sequence: asked, claims: takeClaims()), to: asker)
+            return post(.nack(sequence: requestSequence, claims: takeClaims()), to: requester)
         }
         sequence &+= 1
-        relays[sequence] = Relay(asker: asker, sequence: asked, target: target)
+        relays[sequence] = Relay(asker: requester, sequence: requestSequence, target: target)
         ping(target, sequence)
         after(configuration.nackAfter, .relayNack(sequence))
         after(max(configuration.period, configuration.nackAfter * 2), .relayOver(sequence))

@@ -19,9 +19,9 @@ extension GossipMachine {
     /// `nil` if other members are known or discovery shows that there are none. Only meaningful with discovery. O(members + addresses).
     package var solitude: Solitude? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
-        for (address, place) in zip(foreign.keys, foreign.values) where places.contains(address) && isFresh(place) {
-            switch place.reason {
-            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, place.reason)
+        for (address, entry) in zip(foreign.keys, foreign.values) where places.contains(address) && isFresh(entry) {
+            switch entry.reason {
+            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, entry.reason)
             // A version mismatch is normal during a rolling deploy, which waits for this peer to become ready.
             case .version, .settings, .isSelf: break
             }
@@ -60,5 +60,5 @@ extension GossipMachine {
     }
 
     /// Whether the address was dialled recently enough for its rejection reason to be current.
-    private func isFresh(_ place: ForeignPlace) -> Bool { place.restUntil + (configuration.dialLimit + configuration.dialLimit) > now }
+    private func isFresh(_ entry: ForeignPlace) -> Bool { entry.restUntil + (configuration.dialLimit + configuration.dialLimit) > now }
 }

@@ -97,14 +97,14 @@ extension GossipMachine {
     /// Sends the next final challenge, or declares the member dead if none are left.
     mutating func verify(_ peer: PeerID, _ generation: UInt64) {
         guard let member = members[peer], member.status.isPresent, let suspicion = links[peer]?.suspicion,
-            suspicion.generation == generation, case .verifying(let verdict) = suspicion.phase
+            suspicion.generation == generation, case .verifying(let report) = suspicion.phase
         else { return }
         let done = suspicion.challenges
         if done >= configuration.verifyChallenges {
             if now < judgesAt { return timers.add(.challenge(peer, generation: generation), at: judgesAt.nanoseconds) }
             links.change(peer) { $0.suspicion = nil }
-            guard let verdict else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
-            return apply(verdict, accuser: 0)
+            guard let report else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
+            return apply(report, accuser: 0)
         }
         links.change(peer) { $0.suspicion?.challenges += 1 }
         challenge(peer)
@@ -135,26 +135,26 @@ extension GossipMachine {
     private func accusation(of member: Member, _ suspicion: Suspicion) -> MemberClaim {
         var accused = member
         accused.status = .suspect
-        if let verdict = suspicion.verdict { accused = verdict }
-        if case .verifying(let verdict?) = suspicion.phase { accused = verdict }
+        if let report = suspicion.verdict { accused = report }
+        if case .verifying(let report?) = suspicion.phase { accused = report }
         return MemberClaim(accused, accuser: me.id.originTag, withRecord: false)
     }
 
     /// Sends a challenge as the first message on a new connection to a suspect.
     mutating func accuseFreshly(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let suspicion = numbered(peer) else { return }
-        let claims = [accusation(of: member, suspicion)]
-        send(.ping(sequence: suspicion.sequence, placement: digest, claims: claims), to: peer, on: connection)
+        let updates = [accusation(of: member, suspicion)]
+        send(.ping(sequence: suspicion.sequence, placement: digest, claims: updates), to: peer, on: connection)
     }
 
     /// Challenges a member that another peer reports as dead, but that recently sent a frame to this peer.
-    mutating func doubt(_ verdict: Member, from teller: PeerID) {
-        let peer = verdict.record.id
+    mutating func doubt(_ report: Member, from sender: PeerID) {
+        let peer = report.record.id
         guard let link = links[peer] else { return }
         if case .verifying(_?)? = link.suspicion?.phase { return }
-        trace(.verdictChallenged(peer, by: teller))
-        var suspicion = link.suspicion ?? newDoubt(of: verdict)
-        suspicion.phase = .verifying(verdict: verdict)
+        trace(.verdictChallenged(peer, by: sender))
+        var suspicion = link.suspicion ?? newDoubt(of: report)
+        suspicion.phase = .verifying(verdict: report)
         startVerifying(peer, suspicion)
     }
 

@@ -46,22 +46,22 @@ extension GossipMachine {
 
     func isListed(_ member: Member, _ cutoff: UInt64) -> Bool { member.status.isPresent || member.since >= cutoff }
 
-    mutating func compare(_ theirs: TableDigest, with peer: PeerID, on connection: ConnectionID) {
-        if theirs.cutoff < departedCutoff {
+    mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
+        if remote.cutoff < departedCutoff {
             // The peer still has members that we have purged. Reply with our higher cutoff, which it will use, so this cannot loop.
-            if theirs.low == digest, theirs.high == secondSum { return }
+            if remote.low == digest, remote.high == secondSum { return }
             return send(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: peer, on: connection)
         }
         var (low, high) = (digest, secondSum)
-        if theirs.cutoff > departedCutoff {
-            for member in members.values where !isListed(member, theirs.cutoff) {
+        if remote.cutoff > departedCutoff {
+            for member in members.values where !isListed(member, remote.cutoff) {
                 low = low &- member.digestPart
                 high = high &- member.secondDigestPart
             }
         }
-        guard low != theirs.low || high != theirs.high else { return }
-        if members.count <= Self.pageMembers { return sendSummaries(Self.everyRange, theirs.cutoff, to: peer, on: connection) }
-        send(.ranges(cutoff: theirs.cutoff, sums: rangeSums(theirs.cutoff)), to: peer, on: connection)
+        guard low != remote.low || high != remote.high else { return }
+        if members.count <= Self.pageMembers { return sendSummaries(Self.everyRange, remote.cutoff, to: peer, on: connection) }
+        send(.ranges(cutoff: remote.cutoff, sums: rangeSums(remote.cutoff)), to: peer, on: connection)
     }
 
     /// Returns a checksum for each ID range. The ranges are defined by the top bits of the IDs, which are random. O(members).
@@ -73,10 +73,10 @@ extension GossipMachine {
 
     private func range(of id: PeerID) -> Int { Int(truncatingIfNeeded: id.high >> 58) }
 
-    mutating func compare(_ theirs: [UInt64], _ cutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
-        guard theirs.count == Self.ranges else { return }
-        let mine = rangeSums(max(cutoff, departedCutoff))
-        let differing = mine.indices.map { mine[$0] != theirs[$0] }
+    mutating func compare(_ remote: [UInt64], _ cutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
+        guard remote.count == Self.ranges else { return }
+        let local = rangeSums(max(cutoff, departedCutoff))
+        let differing = local.indices.map { local[$0] != remote[$0] }
         if differing.contains(true) { sendSummaries(differing, max(cutoff, departedCutoff), to: peer, on: connection) }
     }
 
@@ -94,19 +94,19 @@ extension GossipMachine {
         for range in 0..<Self.ranges {
             let start = PeerID(high: UInt64(range) << 58, low: 0)
             let end = PeerID(high: UInt64(range) << 58 | (1 << 58 - 1), low: .max)
-            var here: [TableSummary.Entry] = []
+            var rangeEntries: [TableSummary.Entry] = []
             while position < members.count, members.keys[position] <= end {
-                if isListed(members.values[position], cutoff) { here.append(Self.entry(members.values[position])) }
+                if isListed(members.values[position], cutoff) { rangeEntries.append(Self.entry(members.values[position])) }
                 position += 1
             }
             guard differing[range] else {
                 finish(through: PeerID(high: start.high &- 1, low: .max))
                 continue
             }
-            let isFull = from != nil && entries.count + here.count > Self.summaryEntriesMax
+            let isFull = from != nil && entries.count + rangeEntries.count > Self.summaryEntriesMax
             if isFull { finish(through: PeerID(high: start.high &- 1, low: .max)) }
             if from == nil { from = start }
-            entries += here
+            entries += rangeEntries
         }
         finish(through: PeerID(high: .max, low: .max))
         for message in messages { send(.summary(message), to: peer, on: connection) }
@@ -125,34 +125,34 @@ extension GossipMachine {
         return rank(one.status) > rank(other.status)
     }
 
-    mutating func compare(_ theirs: TableSummary, with peer: PeerID, on connection: ConnectionID) {
-        guard theirs.entries.count <= configuration.membersMax, theirs.from <= theirs.through else {
-            return trace(.messageTooLarge(from: peer, members: theirs.entries.count))
+    mutating func compare(_ remote: TableSummary, with peer: PeerID, on connection: ConnectionID) {
+        guard remote.entries.count <= configuration.membersMax, remote.from <= remote.through else {
+            return trace(.messageTooLarge(from: peer, members: remote.entries.count))
         }
-        let cutoff = max(theirs.cutoff, departedCutoff)
-        var wanted: [PeerID] = []
-        for entry in theirs.entries {
+        let cutoff = max(remote.cutoff, departedCutoff)
+        var toFetch: [PeerID] = []
+        for entry in remote.entries {
             if entry.id == me.id {
                 // Fetch this peer's own entry only if it has to be refuted.
-                if entry.status == .dead || entry.incarnation > me.incarnation { wanted.append(me.id) }
+                if entry.status == .dead || entry.incarnation > me.incarnation { toFetch.append(me.id) }
             } else if members[entry.id].map({ Self.isNewer(entry, than: Self.entry($0)) }) ?? true {
-                wanted.append(entry.id)
+                toFetch.append(entry.id)
             }
         }
-        fetch(wanted, from: peer, on: connection)
-        guard theirs.isComplete else { return }
-        if configuration.isObserver { return dropUnlisted(theirs, cutoff) }
+        fetch(toFetch, from: peer, on: connection)
+        guard remote.isComplete else { return }
+        if configuration.isObserver { return dropUnlisted(remote, cutoff) }
         // Both lists are sorted by ID, so one pass is enough.
-        var index = members.position(of: theirs.from), next = 0, offered: [TableSummary.Entry] = []
-        while index < members.count, members.keys[index] <= theirs.through, offered.count < Self.summaryEntriesMax {
-            let member = members.values[index], mine = Self.entry(member)
+        var index = members.position(of: remote.from), next = 0, offered: [TableSummary.Entry] = []
+        while index < members.count, members.keys[index] <= remote.through, offered.count < Self.summaryEntriesMax {
+            let member = members.values[index], local = Self.entry(member)
             index += 1
-            while next < theirs.entries.count, theirs.entries[next].id < mine.id { next += 1 }
-            let named = next < theirs.entries.count && theirs.entries[next].id == mine.id ? theirs.entries[next] : nil
-            if isListed(member, cutoff), named.map({ Self.isNewer(mine, than: $0) }) ?? true { offered.append(mine) }
+            while next < remote.entries.count, remote.entries[next].id < local.id { next += 1 }
+            let remoteEntry = next < remote.entries.count && remote.entries[next].id == local.id ? remote.entries[next] : nil
+            if isListed(member, cutoff), remoteEntry.map({ Self.isNewer(local, than: $0) }) ?? true { offered.append(local) }
         }
         if offered.isEmpty { return }
-        let offer = TableSummary(from: theirs.from, through: theirs.through, entries: offered, isComplete: false, cutoff: cutoff)
+        let offer = TableSummary(from: remote.from, through: remote.through, entries: offered, isComplete: false, cutoff: cutoff)
         send(.summary(offer), to: peer, on: connection)
     }
 
@@ -172,38 +172,38 @@ extension GossipMachine {
     }
 
     private mutating func nextPage(_ index: Int, on connection: ConnectionID) {
-        let page = Array(syncs[index].remaining.prefix(Self.pageMembers))
-        guard !page.isEmpty else {
+        let batch = Array(syncs[index].remaining.prefix(Self.pageMembers))
+        guard !batch.isEmpty else {
             syncs.remove(at: index)
             return
         }
-        syncs[index].remaining.removeFirst(page.count)
-        syncs[index].asked = page
+        syncs[index].remaining.removeFirst(batch.count)
+        syncs[index].asked = batch
         syncs[index].connection = connection
         syncs[index].movedAt = now
-        send(.fetch(page), to: syncs[index].peer, on: connection)
+        send(.fetch(batch), to: syncs[index].peer, on: connection)
     }
 
     /// Responds with as many of the requested entries as fit into a batch. The first entry always fits.
     mutating func answerFetch(of ids: [PeerID], from peer: PeerID, on connection: ConnectionID) {
-        var page: [Member] = [], bytes = 0
+        var batch: [Member] = [], bytes = 0
         for id in ids.prefix(Self.pageMembers) {
             guard let member = members[id] else { continue }
             bytes += member.record.encodedBytesBound + 32
-            if bytes > Self.pageBytes, !page.isEmpty { break }
-            page.append(member)
+            if bytes > Self.pageBytes, !batch.isEmpty { break }
+            batch.append(member)
         }
-        send(.sync(page), to: peer, on: connection)
+        send(.sync(batch), to: peer, on: connection)
     }
 
-    mutating func takeTable(_ theirs: [Member], from peer: PeerID, on connection: ConnectionID) {
-        guard theirs.count <= configuration.membersMax else {
-            return trace(.messageTooLarge(from: peer, members: theirs.count))
+    mutating func takeTable(_ remote: [Member], from peer: PeerID, on connection: ConnectionID) {
+        guard remote.count <= configuration.membersMax else {
+            return trace(.messageTooLarge(from: peer, members: remote.count))
         }
-        for member in theirs { merge(member, .table(peer)) }
+        for member in remote { merge(member, .table(peer)) }
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
-        let got = Set(theirs.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
-        let missing = syncs[index].asked.filter { !got.contains($0) }
+        let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
+        let missing = syncs[index].asked.filter { !received.contains($0) }
         // Request the entries that did not fit again, unless the response contained none of the requested entries.
         if missing.count < syncs[index].asked.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
         syncs[index].asked = []

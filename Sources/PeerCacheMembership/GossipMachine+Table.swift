@@ -53,10 +53,10 @@ extension GossipMachine {
     private mutating func settleVerdict(on member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
-        let verdict = old.status == .dead ? MemberClaim(old, withRecord: false) : nil
-        links.change(id) { $0.verdict = verdict }
-        guard let verdict, let link = links[id], let connection = preferred(link) else { return }
-        send(.claims(placement: digest, [verdict]), to: id, on: connection)
+        let report = old.status == .dead ? MemberClaim(old, withRecord: false) : nil
+        links.change(id) { $0.verdict = report }
+        guard let report, let link = links[id], let connection = preferred(link) else { return }
+        send(.claims(placement: digest, [report]), to: id, on: connection)
     }
 
     /// Adds the member to the counts and digests if `change` is 1, or removes it if `change` is -1.

@@ -115,18 +115,18 @@ extension GossipMachine {
             let oldest = placedHistory[0].deaths
             deaths.removeAll { _, number in number <= oldest }
         }
-        guard let then = placedHistory.max(by: { $0.others < $1.others }) else { return }
-        let alive = others - suspectCount + leftCount - then.left
-        func areMost(_ lost: Int) -> Bool { 2 * lost > then.others && alive < lost }
-        var isNow = areMost(suspectCount + deaths.values.count { $0 > then.deaths })
-        if isNow {
-            isNow = areMost(
+        guard let peak = placedHistory.max(by: { $0.others < $1.others }) else { return }
+        let alive = others - suspectCount + leftCount - peak.left
+        func areMost(_ lost: Int) -> Bool { 2 * lost > peak.others && alive < lost }
+        var isIsolatedNow = areMost(suspectCount + deaths.values.count { $0 > peak.deaths })
+        if isIsolatedNow {
+            isIsolatedNow = areMost(
                 members.values.withoutSuccessor.count { member in
-                    member.status == .suspect || deaths[member.record.id].map { $0 > then.deaths } ?? false
+                    member.status == .suspect || deaths[member.record.id].map { $0 > peak.deaths } ?? false
                 })
         }
-        if isNow, !isIsolated { emit(.isolated) }
-        isIsolated = isNow
+        if isIsolatedNow, !isIsolated { emit(.isolated) }
+        isIsolated = isIsolatedNow
     }
 
     /// A periodic sample of the member counts, used to detect isolation.

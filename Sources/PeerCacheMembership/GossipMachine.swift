@@ -161,12 +161,12 @@ package struct GossipMachine: Sendable {
         switch input {
         case .message(let message, let peer, let connection): receive(message, from: peer, on: connection)
         case .connection(let id, .established(let record)): established(id, record)
-        case .connection(let id, let evidence):
+        case .connection(let id, let outcome):
             if let dial = dials[id] {
                 endDial(id, dial)
-                failed(dial, evidence)
+                failed(dial, outcome)
             } else {
-                ended(id, evidence)
+                ended(id, outcome)
             }
         case .observer(let observer, let message, let connection): answer(message, of: observer, on: connection)
         case .clockSkew(let address): meetForeigner(at: address, .clock)

@@ -73,7 +73,7 @@ extension GossipMachine {
 
         /// Whether another peer responded at the member's address, either to this peer or to the peer that declared it dead.
         var isOfReplacement: Bool {
-            if case .verifying(let verdict?) = phase { return verdict.cause == .replaced }
+            if case .verifying(let report?) = phase { return report.cause == .replaced }
             return successor != nil
         }
     }

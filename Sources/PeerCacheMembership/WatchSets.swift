@@ -40,11 +40,11 @@ extension GossipMachine {
     /// Returns the members that this peer watches. Only its nearest predecessors in ID order need to be checked. O(members).
     func watchedByMe() -> [PeerID] {
         let records = placedRecords
-        guard let mine = records.firstIndex(where: { $0.id >= me.id }), records[mine].id == me.id else { return [] }
+        guard let ownIndex = records.firstIndex(where: { $0.id >= me.id }), records[ownIndex].id == me.id else { return [] }
         var watched: [PeerID] = []
         for step in 1...max(1, min(64, records.count - 1)) where records.count > 1 {
-            let index = (mine - step + records.count) % records.count
-            if WatchSets.watchers(of: index, among: records, count: configuration.watchers).contains(mine) {
+            let index = (ownIndex - step + records.count) % records.count
+            if WatchSets.watchers(of: index, among: records, count: configuration.watchers).contains(ownIndex) {
                 watched.append(records[index].id)
             }
         }

@@ -39,9 +39,9 @@ struct NearShard {
         (base + 8).bindMemory(to: Atomic<UInt64>.self, capacity: 1).initialize(to: Atomic(0))
         table = NearTable(slotCount: NearTable.slotsMin)
         lock.initialize()
-        let floors = UnsafeMutableBufferPointer<Floor>.allocate(capacity: floorCount)
-        floors.initialize(repeating: Floor())
-        state.initialize(to: State(floors: floors))
+        let watermarks = UnsafeMutableBufferPointer<Floor>.allocate(capacity: floorCount)
+        watermarks.initialize(repeating: Floor())
+        state.initialize(to: State(floors: watermarks))
     }
 
     /// Frees the shard's memory. The caller must already have removed all records.

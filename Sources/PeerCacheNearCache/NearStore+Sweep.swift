@@ -17,14 +17,14 @@ extension NearStore {
             let shard = shard(at: index & (shardCount - 1))
             var out = NearRetired()
             var slice = min(budget, Self.sweepPerLock)
-            let given = slice
+            let sliceBudget = slice
             shard.lock.lock()
             let isAtEnd = shard.sweep(&slice, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
             for record in out.records { uncount(record) }
             shard.lock.unlock()
             dropped += out.records.count
             retire(out)
-            budget -= given - slice
+            budget -= sliceBudget - slice
             if isAtEnd {
                 shardsLeft -= 1
                 // A concurrent sweep may already have advanced the cursor.

@@ -67,8 +67,8 @@ extension NearStore {
         let shard = shard(of: key.hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        let floor = shard.floor(range: floorRange(of: key.hash))
-        guard token?.raises == floor.raises || stamp >= floor.stamp, stamp.clock > cacheFloor(key.cache),
+        let watermark = shard.floor(range: floorRange(of: key.hash))
+        guard token?.raises == watermark.raises || stamp >= watermark.stamp, stamp.clock > cacheFloor(key.cache),
             token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
         else { return (.done(.superseded), 0) }
         if let position = shard.position(hash: key.hash, cache: key.cache, key: key.bytes) {
@@ -245,14 +245,14 @@ extension NearStore {
     }
 
     private func collect() {
-        let free = limbo.withLock { limbo in
-            guard !limbo.isEmpty else { return [NearRetired]() }
+        let free = limbo.withLock { pending in
+            guard !pending.isEmpty else { return [NearRetired]() }
             let oldest = readers.advance()
             // The list is sorted by epoch, because each epoch was read under this lock.
-            let count = limbo.firstIndex { $0.epoch >= oldest } ?? limbo.count
-            let free = limbo.prefix(count).map(\.retired)
-            limbo.removeFirst(count)
-            if limbo.isEmpty { isLimboEmpty.store(true, ordering: .relaxed) }
+            let count = pending.firstIndex { $0.epoch >= oldest } ?? pending.count
+            let free = pending.prefix(count).map(\.retired)
+            pending.removeFirst(count)
+            if pending.isEmpty { isLimboEmpty.store(true, ordering: .relaxed) }
             return free
         }
         for retired in free {

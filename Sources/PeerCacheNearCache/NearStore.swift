@@ -175,8 +175,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Returns a key's current epoch. Cache indices from ``cachesMax`` on need none, because their watermark rejects all entries.
     @inline(__always)
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
-        let ofCache = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
-        return UInt64(epochs[Slot(hash: hash).index].load(ordering: .relaxed) &+ ofCache)
+        let cacheEpoch = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
+        return UInt64(epochs[Slot(hash: hash).index].load(ordering: .relaxed) &+ cacheEpoch)
     }
 
     /// Turns all entries of these slots into misses, in O(slots), and rejects the responses that are still in flight. The entries keep
@@ -203,9 +203,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     package func raiseCacheFloor(_ cache: UInt16, to stamp: Stamp) {
         guard Int(cache) < Self.cachesMax else { return }
         // `Atomic.max` is not used because it compares as signed, so it would ignore the highest stamp.
-        let floor = cacheFloors + Int(cache)
-        var seen = floor.pointee.load(ordering: .relaxed)
-        while seen < stamp.clock { seen = floor.pointee.compareExchange(expected: seen, desired: stamp.clock, ordering: .relaxed).original }
+        let watermark = cacheFloors + Int(cache)
+        var seen = watermark.pointee.load(ordering: .relaxed)
+        while seen < stamp.clock {
+            seen = watermark.pointee.compareExchange(expected: seen, desired: stamp.clock, ordering: .relaxed).original
+        }
     }
 
     // MARK: Shards

@@ -26,10 +26,10 @@ extension ByteStore {
 
 extension EntryInfo {
     /// Returns a copy whose expiry is the end of the TTL, without the stale window.
-    package func fresh(_ afterlife: UInt32) -> EntryInfo {
-        guard afterlife > 0, !isTombstone, let expiry else { return self }
+    package func fresh(_ window: UInt32) -> EntryInfo {
+        guard window > 0, !isTombstone, let expiry else { return self }
         var info = self
-        info.expiry = expiry.earlier(by: afterlife)
+        info.expiry = expiry.earlier(by: window)
         return info
     }
 }

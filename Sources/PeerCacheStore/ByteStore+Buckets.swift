@@ -21,13 +21,13 @@ package struct BucketSummary: Hashable, Sendable {
     /// either replica may have evicted older entries. Replicas that evict often therefore compare only recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
-        let mine = digest.rolled(to: newest), others = other.digest.rolled(to: newest)
+        let local = digest.rolled(to: newest), others = other.digest.rolled(to: newest)
         let floor = max(floor, other.floor)
-        if floor == .zero, mine.older != others.older { return true }
+        if floor == .zero, local.older != others.older { return true }
         let first = floor == .zero ? 0 : UInt64(BucketDigest.unit(floor)) + 1
         for back in 0..<UInt32(BucketDigest.units) where newest >= back && UInt64(newest - back) >= first {
             let cell = Int((newest - back) % UInt32(BucketDigest.units))
-            if mine.cells[cell] != others.cells[cell] { return true }
+            if local.cells[cell] != others.cells[cell] { return true }
         }
         return false
     }
@@ -52,13 +52,13 @@ extension ByteStore {
         return shard(ofSlot: bucket.slot)?.pointee.lock.withLock { shard in
             guard shard.slots.isHeld(bucket.slot) else { return nil }
             var leftOut = Stamp.zero
-            let floor = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
+            let watermark = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
                 let fresh = info.fresh(afterlife(of: id.cache))
                 if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) { return leftOut = max(leftOut, info.stamp) }
                 body(id, key, fresh, value)
             }
             shard.entering.visit(bucket) { gathered(CacheIndex($0), $1) }
-            return max(floor, leftOut)
+            return max(watermark, leftOut)
         }
     }
 
@@ -66,13 +66,13 @@ extension ByteStore {
     /// - Parameter isCompared: Returns whether a cache's entries are included in the digest.
     package func summary(of bucket: BucketIndex, now: Tick, isCompared: (CacheIndex) -> Bool = { _ in true }) -> BucketSummary? {
         var digest = BucketDigest()
-        let floor = readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
+        let watermark = readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
             guard isCompared(id.cache) else { return }
             // Peers of commit a5176cb count a value with tags as a removal here, and the digests must match theirs.
             digest.toggle(
                 hash: UInt32(truncatingIfNeeded: id.hash >> 32), stamp: info.stamp, isTombstone: info.isTombstone || info.tagCount > 0)
         }
-        return floor.map { BucketSummary(index: bucket, floor: $0, digest: digest) }
+        return watermark.map { BucketSummary(index: bucket, floor: $0, digest: digest) }
     }
 
     /// Removes the entry with this stamp without raising the watermark, which would reject an older entry that replaces it.
@@ -104,8 +104,8 @@ extension ByteStore {
         _ = readBucket(bucket, now: now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
             let floor = floor(id.cache)
             guard info.stamp < floor else { return }
-            let held = HeldKey(cache: id.cache, bytes: Array(key))
-            if !others.contains(held) { outdated.append((id, held.bytes, floor)) }
+            let ownedKey = HeldKey(cache: id.cache, bytes: Array(key))
+            if !others.contains(ownedKey) { outdated.append((id, ownedKey.bytes, floor)) }
         }
         for (id, key, floor) in outdated { key.withUnsafeBytes { _ = drop(id, $0.bytes, below: floor) } }
     }

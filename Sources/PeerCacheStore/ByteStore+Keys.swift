@@ -40,9 +40,9 @@ extension Shard {
     fileprivate func keys(
         of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void
     ) -> (count: Int, next: UInt64) {
-        let place = index.place(hash)
+        let location = index.place(hash)
         var count = 0
-        index.forEach(in: place.word) { handle in
+        index.forEach(in: location.word) { handle in
             count += 1
             let entry = entries[handle]
             guard entry.cache == cache, entry.hash >= hash, !entry.state.isTombstone, !entry.isAbsence, !entry.isDead(at: now),
@@ -52,6 +52,6 @@ extension Shard {
             }
             body(entry.hash, key(entry))
         }
-        return (count, index.end(of: place, hash))
+        return (count, index.end(of: location, hash))
     }
 }

@@ -36,13 +36,13 @@ extension Shard {
         let handle = find(id, key)
         if handle != 0 {
             let entry = entries[handle]
-            if let fate = fateOfUnreadable(entry, now: now) {
-                switch fate {
-                case .expired: return KeyPast(fate: fate, at: Tick(entry.expiry))
+            if let cause = fateOfUnreadable(entry, now: now) {
+                switch cause {
+                case .expired: return KeyPast(fate: cause, at: Tick(entry.expiry))
                 case .removed, .evicted, .tagged:
                     let stamp = entry.state.isTombstone ? entry.stamp : shared.caches.pointee.floor(entry.cache)
-                    guard fate == .removed else { return KeyPast(fate: fate, at: now) }
-                    return KeyPast(fate: fate, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
+                    guard cause == .removed else { return KeyPast(fate: cause, at: now) }
+                    return KeyPast(fate: cause, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
                 }
             }
         }
@@ -59,7 +59,7 @@ extension Shard {
 
     /// Returns the cause to record when the entry is dropped, or `nil` if the entry records an absent value.
     func fate(of entry: EntryRef, _ reason: DropReason) -> KeyFate? {
-        if let fate = fateOfUnreadable(entry, now: now) { return fate }
+        if let cause = fateOfUnreadable(entry, now: now) { return cause }
         if entry.isAbsence { return nil }
         switch reason {
         case .evicted, .discarded: return .evicted

@@ -9,8 +9,8 @@ extension ByteStore {
     /// - Parameter hashes: The hashes of the keys, ideally ``prefetched`` at a time.
     package func prefetch(_ hashes: ArraySlice<UInt64>) {
         withUnsafeTemporaryAllocation(of: Int.self, capacity: hashes.count) { offsets in
-            for (place, hash) in zip(offsets.indices, hashes) { offsets[place] = reader.prefetchLine(hash) }
-            for (place, hash) in zip(offsets.indices, hashes) { offsets[place] = reader.prefetchEntry(hash, line: offsets[place]) }
+            for (position, hash) in zip(offsets.indices, hashes) { offsets[position] = reader.prefetchLine(hash) }
+            for (position, hash) in zip(offsets.indices, hashes) { offsets[position] = reader.prefetchEntry(hash, line: offsets[position]) }
             for offset in offsets { reader.prefetchBytes(entry: offset) }
         }
     }

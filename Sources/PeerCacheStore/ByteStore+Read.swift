@@ -156,22 +156,22 @@ extension ByteStore {
     @inline(__always)
     private func quick(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer) -> Sighting {
         let cell = shard(of: id)
-        let gate = reader.gate(Slot(hash: id.hash).index &>> shardShift)
+        let seqLock = reader.gate(Slot(hash: id.hash).index &>> shardShift)
         if shared.sample.pointee.has(id.hash) { shared.sample.pointee.read(id.hash, now: now) }
         for _ in 0..<Self.attempts {
-            let number = gate.begin()
+            let number = seqLock.begin()
             guard number & 1 == 0 else { continue }
             var found = reader.find(id, key, buffer)
-            guard gate.isUnchanged(since: number) else { continue }
+            guard seqLock.isUnchanged(since: number) else { continue }
             guard case .hit = found.outcome else { return found }
             if found.isUnreadable(at: now) || shared.caches.pointee.isCleared(id.cache.value, clock: found.clock, origin: found.origin) {
                 found.outcome = .miss
                 return found
             }
-            if gate.era.wantsHit(found.tail) {
+            if seqLock.era.wantsHit(found.tail) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
                 _ = cell.pointee.lock.withLockIfAvailable { shard in
-                    if gate.begin() == number { shard.order.hit(found.handle, shard.entries) }
+                    if seqLock.begin() == number { shard.order.hit(found.handle, shard.entries) }
                 }
             }
             return found
@@ -237,11 +237,11 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
         var number = ShardIndex.line(hash, lines)
         for _ in 0..<ShardIndex.probeMax {
             let line = IndexLine(address: base + block.offset + number &* IndexLine.bytes)
-            var (places, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
-            while places != 0 {
-                let found = look(line.handle(places.trailingZeroBitCount), hash, id.cache.value, key, buffer, end)
+            var (candidates, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
+            while candidates != 0 {
+                let found = look(line.handle(candidates.trailingZeroBitCount), hash, id.cache.value, key, buffer, end)
                 if case .miss = found.outcome {
-                    places &= places &- 1
+                    candidates &= candidates &- 1
                 } else {
                     return found
                 }

@@ -32,8 +32,8 @@ extension ByteStore {
 
     /// Removes the matching caches' entries from a slot that is still held for other caches. Watermarks are not raised, because this peer
     /// no longer serves those entries. This takes O(entries in the slot), without releasing the shard's lock.
-    package func forget(_ slot: Slot, where isGone: (CacheIndex) -> Bool) {
-        shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.forgetEntries(slot.index) { isGone(CacheIndex($0)) } }
+    package func forget(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
+        shard(ofSlot: slot.index)?.pointee.lock.withLock { $0.forgetEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
     }
 
     /// Returns whether the slot has been adopted and not released since, in O(1).

@@ -37,9 +37,9 @@ extension ByteStore {
     /// In order, it resizes the eviction policy's tables, evicts down to a lowered limit, drops the oldest tombstones if they exceed 5 % of
     /// the limit, and drops the entries of cleared caches.
     package func sweep(now: Tick, bytesMax: Int) -> Bool {
-        upkeep.withLock { upkeep in
+        upkeep.withLock { state in
             var left = bytesMax
-            return fitOrders(&left) || shrink(&upkeep, &left) || collect(&upkeep, &left) || clear(&upkeep, &left)
+            return fitOrders(&left) || shrink(&state, &left) || collect(&state, &left) || clear(&state, &left)
         }
     }
 
@@ -77,27 +77,27 @@ extension ByteStore {
     // MARK: Sweep phases, each of which returns whether it has work left
 
     /// Returns pages to the system until the store is within its limit. It starts with free pages, and then evicts round-robin.
-    private func shrink(_ upkeep: inout Upkeep, _ left: inout Int) -> Bool {
+    private func shrink(_ state: inout Upkeep, _ left: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.isExceeded, idle < shardCount {
             if shared.arena.pointee.trim(shared.budget.pointee) > 0 { continue }
             if left <= 0 { return true }
-            let slice = cells[upkeep.hand & (shardCount - 1)].lock.withLock { $0.givePages(1, dropsMax: Self.dropsPerLock) }
+            let slice = cells[state.hand & (shardCount - 1)].lock.withLock { $0.givePages(1, dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
             left -= slice.bytes
-            upkeep.hand &+= 1
+            state.hand &+= 1
         }
         return false
     }
 
-    private func collect(_ upkeep: inout Upkeep, _ left: inout Int) -> Bool {
+    private func collect(_ state: inout Upkeep, _ left: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
             if left <= 0 { return true }
-            let slice = cells[upkeep.hand & (shardCount - 1)].lock.withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
+            let slice = cells[state.hand & (shardCount - 1)].lock.withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 ? idle + 1 : 0
             left -= slice.bytes
-            upkeep.hand &+= 1
+            state.hand &+= 1
         }
         return false
     }
@@ -121,26 +121,26 @@ extension ByteStore {
 
     /// Drops cleared entries in one pass over all shards after the latest clear. One pass is enough, because every write checks the cache's
     /// watermark under its shard's lock, so no cleared entry can be inserted later.
-    private func clear(_ upkeep: inout Upkeep, _ left: inout Int) -> Bool {
+    private func clear(_ state: inout Upkeep, _ left: inout Int) -> Bool {
         let raised = clearings.load(ordering: .acquiring)
-        if upkeep.clearingRound != raised {  // Restart, because the current pass may have skipped entries that are now cleared.
-            upkeep.clearingRound = raised
-            upkeep.clearingShard = 0
-            upkeep.startsShard = true
+        if state.clearingRound != raised {  // Restart, because the current pass may have skipped entries that are now cleared.
+            state.clearingRound = raised
+            state.clearingShard = 0
+            state.startsShard = true
         }
-        while upkeep.clearingsDone != raised {
+        while state.clearingsDone != raised {
             if left <= 0 { return true }
-            let starts = upkeep.startsShard
+            let starts = state.startsShard
             let bytesMax = left
-            let slice = cells[upkeep.clearingShard].lock.withLock { shard in
+            let slice = cells[state.clearingShard].lock.withLock { shard in
                 if starts { shard.startClearing() }
                 return shard.dropCleared(looksMax: Self.looksPerLock, bytesMax: bytesMax)
             }
             left -= slice.bytes + (slice.looks - slice.dropped) * EntryRef.bytes
-            upkeep.startsShard = slice.isComplete
+            state.startsShard = slice.isComplete
             guard slice.isComplete else { continue }
-            upkeep.clearingShard += 1
-            if upkeep.clearingShard == shardCount { upkeep.clearingsDone = raised }
+            state.clearingShard += 1
+            if state.clearingShard == shardCount { state.clearingsDone = raised }
         }
         return false
     }

@@ -121,13 +121,13 @@ extension ByteStore {
 
     /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.
     func makePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<ShardCell>?) -> Int {
-        var given = 0
-        for step in 0..<shardCount where given < pages {
+        var freed = 0
+        for step in 0..<shardCount where freed < pages {
             let cell = cells + (donor + step) % shardCount
             if cell == own { continue }
-            let wanted = pages - given
-            given += cell.pointee.lock.withLock { $0.givePages(wanted, dropsMax: Shard.evictionsMax).pages }
+            let needed = pages - freed
+            freed += cell.pointee.lock.withLock { $0.givePages(needed, dropsMax: Shard.evictionsMax).pages }
         }
-        return given
+        return freed
     }
 }

@@ -32,9 +32,9 @@ struct EnteringFloors: Sendable {
         }
     }
 
-    mutating func end(_ slot: Int, where isGone: (UInt16) -> Bool) {
+    mutating func end(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
         if slots.isEmpty { return }
-        slots[slot]?.removeAll { isGone($0.cache) }
+        slots[slot]?.removeAll { shouldRemove($0.cache) }
         if slots[slot]?.isEmpty == true { slots[slot] = nil }
     }
 
@@ -43,23 +43,23 @@ struct EnteringFloors: Sendable {
     func floor(_ id: KeyID) -> Stamp? { slots.isEmpty ? nil : floorDuringTransfer(id) }
 
     private func floorDuringTransfer(_ id: KeyID) -> Stamp? {
-        guard let entering = slots[id.slot.index]?.first(where: { $0.cache == id.cache.value }) else { return nil }
-        return entering.dropped.reduce(entering.floor(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
+        guard let transfer = slots[id.slot.index]?.first(where: { $0.cache == id.cache.value }) else { return nil }
+        return transfer.dropped.reduce(transfer.floor(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
     }
 
     /// Calls `body` with each cache's watermark for the whole bucket.
     func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ floor: Stamp) -> Void) {
-        for entering in slots[bucket.slot] ?? [] {
-            let floor = entering.dropped.reduce(entering.floor(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
-            body(entering.cache, floor)
+        for transfer in slots[bucket.slot] ?? [] {
+            let floor = transfer.dropped.reduce(transfer.floor(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
+            body(transfer.cache, floor)
         }
     }
 
     /// - Parameter floor: Returns the source's watermark for a cache.
     mutating func raise(_ bucket: BucketIndex, to floor: (_ cache: UInt16) -> Stamp) {
         if slots.isEmpty { return }
-        for (index, entering) in (slots[bucket.slot] ?? []).enumerated() {
-            slots[bucket.slot]?[index].raise(bucket, to: floor(entering.cache))
+        for (index, transfer) in (slots[bucket.slot] ?? []).enumerated() {
+            slots[bucket.slot]?[index].raise(bucket, to: floor(transfer.cache))
         }
     }
 
@@ -67,13 +67,13 @@ struct EnteringFloors: Sendable {
     mutating func raise(hash: UInt32, of cache: UInt16, to stamp: Stamp) {
         if slots.isEmpty { return }
         let slot = Self.bucket(of: hash).slot
-        guard let index = slots[slot]?.firstIndex(where: { $0.cache == cache }), var entering = slots[slot]?[index] else { return }
-        entering.dropped.insert((hash, stamp), at: entering.dropped.count { $0.stamp > stamp })
-        if entering.dropped.count > Self.droppedMax {
-            let oldest = entering.dropped.removeLast()
-            entering.raise(Self.bucket(of: oldest.hash), to: oldest.stamp)
+        guard let index = slots[slot]?.firstIndex(where: { $0.cache == cache }), var transfer = slots[slot]?[index] else { return }
+        transfer.dropped.insert((hash, stamp), at: transfer.dropped.count { $0.stamp > stamp })
+        if transfer.dropped.count > Self.droppedMax {
+            let oldest = transfer.dropped.removeLast()
+            transfer.raise(Self.bucket(of: oldest.hash), to: oldest.stamp)
         }
-        slots[slot]?[index] = entering
+        slots[slot]?[index] = transfer
     }
 
     private static func bucket(of hash: UInt32) -> BucketIndex { BucketIndex(hash: UInt64(hash) << 32) }

@@ -168,9 +168,9 @@ package enum Lifetime {
         let (seconds, attoseconds) = ttl.components
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1000)
         let (milliseconds, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000_000_000)
-        let life = overflow || overflowed ? UInt64(Int64.max) : UInt64(max(0, milliseconds))
+        let lifetime = overflow || overflowed ? UInt64(Int64.max) : UInt64(max(0, milliseconds))
         // The sum of a 48-bit and a 63-bit number fits in 64 bits. After the shift it fits in 58, so the next line cannot overflow.
-        let ticks = Int64((stamp.milliseconds + life) >> 6) - Int64(stamp.milliseconds >> 6)
+        let ticks = Int64((stamp.milliseconds + lifetime) >> 6) - Int64(stamp.milliseconds >> 6)
         let left = Int64(now.distance(to: Tick(milliseconds: stamp.milliseconds))) + ticks + Int64(afterlife)
         guard left > 0 else { return nil }
         return Tick(now.value &+ UInt32(min(left, ticksMax)))

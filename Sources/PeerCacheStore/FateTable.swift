@@ -33,10 +33,10 @@ struct FateTable: ~Copyable {
     var pieces: Int { table.wholePieces }
 
     /// Records a removal in O(1), touching one cache line.
-    mutating func insert(_ hash: UInt32, _ fate: KeyFate, now: Tick) {
+    mutating func insert(_ hash: UInt32, _ cause: KeyFate, now: Tick) {
         guard table.lines > 0 else { return }
         let line = table.line(hash), cursor = Self.cursor(line)
-        Self.set(line, cursor, Self.tag(hash) << 3 | UInt32(fate.rawValue))
+        Self.set(line, cursor, Self.tag(hash) << 3 | UInt32(cause.rawValue))
         Self.set(line, Self.cellsPerLine, UInt32(truncatingIfNeeded: cursor &+ 1))
         if cursor == 0 { Words.store32(line + Self.turnOffset, now.value) }
         Words.store32(line + Self.newestOffset, now.value)
@@ -48,13 +48,13 @@ struct FateTable: ~Copyable {
         // The cursor does not wrap to zero here, so that the last cell still counts as part of the current lap.
         let line = table.line(hash), tag = Self.tag(hash), cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
         for age in 1...Self.cellsPerLine {
-            let place = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, place)
-            guard cell >> 3 == tag, let fate = KeyFate(rawValue: UInt8(cell & 7)) else { continue }
-            let turn = Tick(Words.load32(line + Self.turnOffset))
+            let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, position)
+            guard cell >> 3 == tag, let cause = KeyFate(rawValue: UInt8(cell & 7)) else { continue }
+            let lapStart = Tick(Words.load32(line + Self.turnOffset))
             // For a record from the previous lap, the start of the current lap is the only known bound on its time.
-            guard place < cursor else { return (fate, turn) }
-            let span = Int64(max(0, turn.distance(to: Tick(Words.load32(line + Self.newestOffset)))))
-            return (fate, turn.later(by: UInt32(span * Int64(place) / Int64(max(1, cursor - 1)))))
+            guard position < cursor else { return (cause, lapStart) }
+            let span = Int64(max(0, lapStart.distance(to: Tick(Words.load32(line + Self.newestOffset)))))
+            return (cause, lapStart.later(by: UInt32(span * Int64(position) / Int64(max(1, cursor - 1)))))
         }
         return nil
     }
@@ -93,13 +93,13 @@ struct FateTable: ~Copyable {
     private static func cursor(_ line: UnsafeMutableRawPointer) -> Int { Int(cell(line, cellsPerLine)) % cellsPerLine }
 
     @inline(__always)
-    private static func cell(_ line: UnsafeMutableRawPointer, _ place: Int) -> UInt32 {
-        Words.load32(line + place / 2 &* 4) >> UInt32(place % 2 &* 16) & 0xFFFF
+    private static func cell(_ line: UnsafeMutableRawPointer, _ position: Int) -> UInt32 {
+        Words.load32(line + position / 2 &* 4) >> UInt32(position % 2 &* 16) & 0xFFFF
     }
 
     @inline(__always)
-    private static func set(_ line: UnsafeMutableRawPointer, _ place: Int, _ cell: UInt32) {
-        let word = line + place / 2 &* 4, shift = UInt32(place % 2 &* 16)
+    private static func set(_ line: UnsafeMutableRawPointer, _ position: Int, _ cell: UInt32) {
+        let word = line + position / 2 &* 4, shift = UInt32(position % 2 &* 16)
         Words.store32(word, Words.load32(word) & ~(0xFFFF << shift) | cell << shift)
     }
 }

@@ -38,17 +38,17 @@ struct FixedPlan {
     func shard(
         _ number: Int, fixed: UnsafeMutableRawPointer, shared: StoreShared, policy: PolicyKind, isExact: Bool, entriesExpected: Int
     ) -> Shard {
-        let gate = Gate(gates(fixed) + number * Gate.bytes)
+        let seqLock = Gate(gates(fixed) + number * Gate.bytes)
         let table = fixed + tables + number * (Self.tableBytes + slotBytes)
         let (slots, ranges) = (Slot.count / shards, roots / shards)
         return Shard(
-            number: number, shared: shared, gate: gate,
+            number: number, shared: shared, gate: seqLock,
             index: ShardIndex(
                 entries: EntryMemory(base: shared.arena.pointee.base), roots: roots(fixed) + number * ranges, firstRoot: number * ranges,
                 rootCount: ranges, rootShift: rootShift),
             slab: Slab(arena: shared.arena, budget: shared.budget, table: table),
             order: ValueOrder(
-                policy, isExact: isExact, entriesExpected: entriesExpected, published: gate.era,
+                policy, isExact: isExact, entriesExpected: entriesExpected, published: seqLock.era,
                 table: table + Slab.tableBytes),
             wheel: TimerWheel(table: table + Slab.tableBytes + ValueOrder.tableBytes, now: Tick(0)),
             slots: SlotTable(slots: number * slots..<(number + 1) * slots, floorsPerSlot: floorsPerSlot, table: table + Self.tableBytes))

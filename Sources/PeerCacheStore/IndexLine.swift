@@ -25,9 +25,9 @@ struct IndexLine {
     var count: Int { occupied.nonzeroBitCount }
 
     @inline(__always)
-    func handle(_ place: Int) -> UInt32 { Words.load32(address + 16 + place &* 4) }
+    func handle(_ position: Int) -> UInt32 { Words.load32(address + 16 + position &* 4) }
 
-    func setHandle(_ place: Int, _ handle: UInt32) { Words.store32(address + 16 + place &* 4, handle) }
+    func setHandle(_ position: Int, _ handle: UInt32) { Words.store32(address + 16 + position &* 4, handle) }
 
     /// Sets the top bit of exactly those bytes that are zero in `word`.
     @inline(__always)
@@ -57,12 +57,12 @@ struct IndexLine {
     func insert(_ tag: UInt8, _ handle: UInt32) -> Bool {
         let free = ~occupied & Self.all
         guard free != 0 else { return false }
-        let place = free.trailingZeroBitCount
-        setHandle(place, handle)
-        let word = address + place & ~3
-        let shift = UInt32(place & 3) &* 8
+        let position = free.trailingZeroBitCount
+        setHandle(position, handle)
+        let word = address + position & ~3
+        let shift = UInt32(position & 3) &* 8
         Words.store32(word, Words.load32(word) & ~(0xFF &<< shift) | UInt32(tag) &<< shift)
-        occupied |= 1 &<< UInt32(place)
+        occupied |= 1 &<< UInt32(position)
         return true
     }
 }

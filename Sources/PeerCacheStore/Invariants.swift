@@ -72,12 +72,12 @@ extension Shard {
         while hash < index.hashes.upperBound {
             let start = UInt32(truncatingIfNeeded: hash)
             index.forEachDirectory(from: start) { recount.items[Int(IndexWord.directoryClass($0.word.depth))] += 1 }
-            let place = index.place(start)
-            if !place.word.isEmpty {
-                recount.items[Int(IndexWord.linesClass(place.word.lines))] += 1
-                index.forEach(in: place.word) { count($0, &recount) }
+            let location = index.place(start)
+            if !location.word.isEmpty {
+                recount.items[Int(IndexWord.linesClass(location.word.lines))] += 1
+                index.forEach(in: location.word) { count($0, &recount) }
             }
-            hash = index.end(of: place, start)
+            hash = index.end(of: location, start)
         }
     }
 

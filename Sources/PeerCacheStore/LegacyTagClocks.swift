@@ -42,9 +42,9 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
         if let clocks { return clocks }
         let new = UnsafeMutableRawPointer.allocate(byteCount: Self.count * MemoryLayout<Atomic<UInt64>>.stride, alignment: 64)
         let cells = new.bindMemory(to: Atomic<UInt64>.self, capacity: Self.count)
-        for place in 0..<Self.count { (cells + place).initialize(to: Atomic(0)) }
-        let (isOurs, other) = table.compareExchange(expected: nil, desired: new, ordering: .acquiringAndReleasing)
-        if isOurs { return cells }
+        for position in 0..<Self.count { (cells + position).initialize(to: Atomic(0)) }
+        let (exchanged, other) = table.compareExchange(expected: nil, desired: new, ordering: .acquiringAndReleasing)
+        if exchanged { return cells }
         new.deallocate()  // Another thread installed its table first.
         return other?.assumingMemoryBound(to: Atomic<UInt64>.self) ?? cells
     }
@@ -78,16 +78,16 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
 
     var removals: [TagRemoval] {
         guard let clocks else { return [] }
-        return (0..<Self.count).compactMap { place in
-            let clock = clocks[place].load(ordering: .acquiring)
-            return clock == 0 ? nil : TagRemoval(place: UInt16(place), clock: clock)
+        return (0..<Self.count).compactMap { position in
+            let clock = clocks[position].load(ordering: .acquiring)
+            return clock == 0 ? nil : TagRemoval(place: UInt16(position), clock: clock)
         }
     }
 
     /// Forgets all removals, because the peer's clock has moved backwards.
     func forget() {
         guard let clocks else { return }
-        for place in 0..<Self.count { clocks[place].store(0, ordering: .releasing) }
+        for position in 0..<Self.count { clocks[position].store(0, ordering: .releasing) }
     }
 }
 

@@ -221,40 +221,40 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     // MARK: Keys
 
     private func find(_ hash: UInt32) -> UInt32 {
-        var place = Int(chains[Int(hash) & chainMask])
-        while place != 0, keys[place].hash != hash { place = Int(keys[place].next) }
-        return UInt32(place)
+        var position = Int(chains[Int(hash) & chainMask])
+        while position != 0, keys[position].hash != hash { position = Int(keys[position].next) }
+        return UInt32(position)
     }
 
     private mutating func take(_ hash: UInt32) -> UInt32? {
-        let place: Int
+        let position: Int
         if free != 0 {
-            place = free
+            position = free
             free = Int(keys[free].next)
         } else {
             guard used < countMax else { return nil }
             used += 1
-            place = used
+            position = used
         }
         count += 1
         let chain = Int(hash) & chainMask
-        (keys + place).initialize(to: SampledKey(hash: hash, next: chains[chain]))
-        chains[chain] = UInt16(place)
-        return UInt32(place)
+        (keys + position).initialize(to: SampledKey(hash: hash, next: chains[chain]))
+        chains[chain] = UInt16(position)
+        return UInt32(position)
     }
 
     /// Frees a key that is no longer in any model.
     private mutating func forget(_ handle: UInt32) {
-        let place = Int(handle), chain = Int(keys[place].hash) & chainMask, next = keys[place].next
-        if chains[chain] == UInt16(place) {
+        let position = Int(handle), chain = Int(keys[position].hash) & chainMask, next = keys[position].next
+        if chains[chain] == UInt16(position) {
             chains[chain] = next
         } else {
             var other = Int(chains[chain])
-            while other != 0, keys[other].next != UInt16(place) { other = Int(keys[other].next) }
+            while other != 0, keys[other].next != UInt16(position) { other = Int(keys[other].next) }
             keys[other].next = next
         }
-        keys[place].next = UInt16(free)
-        free = place
+        keys[position].next = UInt16(free)
+        free = position
         count -= 1
     }
 }

@@ -39,9 +39,9 @@ extension Shard {
     private mutating func dropUnreadable(_ handles: UnsafeMutableBufferPointer<UInt32>, now: Tick) -> Int {
         var kept = 0
         for handle in handles {
-            let isDead = entries[handle].isDead(at: now)
-            if isDead || isCleared(entries[handle]) {
-                drop(handle, isDead ? .expired : .cleared)
+            let hasExpired = entries[handle].isDead(at: now)
+            if hasExpired || isCleared(entries[handle]) {
+                drop(handle, hasExpired ? .expired : .cleared)
             } else {
                 handles[kept] = handle
                 kept += 1

@@ -16,17 +16,17 @@ extension Shard {
     /// Drops entries that have expired at `now`.
     mutating func expire(now: Tick, dropsMax: Int, looksMax: Int) -> Slice {
         var slice = Slice()
-        var looks = looksMax
+        var scansLeft = looksMax
         self.now = now
         while slice.dropped < dropsMax {
-            guard case .due(let handle) = wheel.next(now: now, looks: &looks, entries) else {
-                slice.isComplete = looks > 0
+            guard case .due(let handle) = wheel.next(now: now, looks: &scansLeft, entries) else {
+                slice.isComplete = scansLeft > 0
                 break
             }
             drop(handle, .due)
             slice.dropped += 1
         }
-        slice.looks = looksMax - looks
+        slice.looks = looksMax - scansLeft
         if slice.dropped > 0 { publishAge() }
         return slice
     }

@@ -33,7 +33,7 @@ extension Shard {
         now = request.now
         if wheel.isBehind(request.now) { _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, looksMax: 64) }
         var found = findUncleared(request)
-        if let stamp, let refusal = refusal(request, stamp, found, isMinted: false) { return .done(refusal, stamp) }
+        if let stamp, let rejected = refusal(request, stamp, found, isMinted: false) { return .done(rejected, stamp) }
 
         let isTooLarge =
             request.key.count > WriteRequest.keyBytesMax || request.contentBytes > shared.budget.pointee.valueBytesMax
@@ -48,7 +48,7 @@ extension Shard {
         }
 
         guard let final = stamp ?? mint(guardStamp(request, found)) else { return .done(.refused, .zero) }
-        if stamp == nil, let refusal = refusal(request, final, found, isMinted: true) { return .done(refusal, final) }
+        if stamp == nil, let rejected = refusal(request, final, found, isMinted: true) { return .done(rejected, final) }
         // An unversioned tombstone would lose to every version. Discard it instead, so that the watermark rejects all earlier writes.
         if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
             lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, final)
@@ -59,13 +59,13 @@ extension Shard {
             _ = discard(request, final.successor, found)
             return .done(request.isExplicit ? .stored : .forgotten, final)
         }
-        let life = request.life(final)
-        guard hasRoom, !isDead(life) else {
-            let reason: WritableKeyPath<ForgottenCounts, Int> = isTooLarge ? \.tooLarge : isDead(life) ? \.expired : \.noRoom
+        let lifetime = request.life(final)
+        guard hasRoom, !isDead(lifetime) else {
+            let reason: WritableKeyPath<ForgottenCounts, Int> = isTooLarge ? \.tooLarge : isDead(lifetime) ? \.expired : \.noRoom
             counts.forgotten[keyPath: reason] += 1
             return discard(request, final, found)
         }
-        store(request, final, life, found, &pending)
+        store(request, final, lifetime, found, &pending)
         publishAge()
         return .done(.stored, final)
     }
@@ -92,14 +92,14 @@ extension Shard {
         case .newer: return nil
         case nil: break
         }
-        let guardStamp = guardStamp(request, found)
-        if stamp > guardStamp { return nil }
-        if found != 0 { return stamp == guardStamp ? .stored : .superseded }
+        let latest = guardStamp(request, found)
+        if stamp > latest { return nil }
+        if found != 0 { return stamp == latest ? .stored : .superseded }
         counts.forgotten.floor += 1
         return .forgotten
     }
 
-    private func isDead(_ life: WriteRequest.Life) -> Bool { if case .dead = life { true } else { false } }
+    private func isDead(_ lifetime: WriteRequest.Life) -> Bool { if case .dead = lifetime { true } else { false } }
 
     private func isDeadWhateverTheStamp(_ request: WriteRequest) -> Bool {
         switch request.content {
@@ -122,7 +122,7 @@ extension Shard {
     /// Writes the entry into the pending memory and publishes it. The index must have room for it.
     @inline(__always)
     private mutating func store(
-        _ request: WriteRequest, _ stamp: Stamp, _ life: WriteRequest.Life, _ found: UInt32, _ pending: inout PendingWrite
+        _ request: WriteRequest, _ stamp: Stamp, _ lifetime: WriteRequest.Life, _ found: UInt32, _ pending: inout PendingWrite
     ) {
         fill(pending, request)
         let handle = found == 0 ? pending.entry : found
@@ -134,8 +134,8 @@ extension Shard {
             let state = entry.state
             (old, wasChain) = (entry.chunk, state.isChain)
             if state.expires { wheel.remove(handle, entries) }
-            if !request.isTombstone, let fate = fateOfUnreadable(entry, now: request.now.later(by: request.afterlife)) {
-                order.fates.insert(request.hash, fate, now: request.now)
+            if !request.isTombstone, let removalCause = fateOfUnreadable(entry, now: request.now.later(by: request.afterlife)) {
+                order.fates.insert(request.hash, removalCause, now: request.now)
             }
             if state.isTombstone {
                 tombstones.remove(handle, entries)
@@ -146,7 +146,7 @@ extension Shard {
             }
         }
         var expiry: Tick? = nil
-        if case .until(let tick) = life { expiry = tick }
+        if case .until(let tick) = lifetime { expiry = tick }
         let state = EntryRef.State(
             isTombstone: request.isTombstone, isChain: request.layout.isChain, expires: expiry != nil, policy: replaced?.state.bits ?? 0)
         let (hash, chunk, isNew) = (request.hash, pending.chunk, found == 0)

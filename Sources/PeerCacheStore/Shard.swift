@@ -84,8 +84,8 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     /// The eviction watermark that applies to a key unless its slot is being transferred.
     func settledFloor(_ id: KeyID) -> Stamp {
-        let ofBucket = slots.floor(id.bucket)
-        return min(ofBucket, watermarks[id.cache.value] ?? ofBucket)
+        let bucketWatermark = slots.floor(id.bucket)
+        return min(bucketWatermark, watermarks[id.cache.value] ?? bucketWatermark)
     }
 
     /// Raises all watermarks that cover a dropped entry. `hash` is the upper half of the key's hash.
@@ -105,9 +105,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     mutating func drop(_ handle: UInt32, _ reason: DropReason) {
         let entry = entries[handle]
         // This must match what ``guardStamp(_:_:)`` returned while the entry existed.
-        let floor = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
-        raiseFloor(hash: entry.hash, to: floor, of: entry.cache)
-        if let fate = fate(of: entry, reason) { order.fates.insert(entry.hash, fate, now: now) }
+        let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
+        raiseFloor(hash: entry.hash, to: droppedStamp, of: entry.cache)
+        if let removalCause = fate(of: entry, reason) { order.fates.insert(entry.hash, removalCause, now: now) }
         switch reason {
         case .evicted:
             counts.evictions += 1
@@ -162,14 +162,14 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Removes the matching caches' entries from a slot without raising any watermarks.
-    mutating func forgetEntries(_ slot: Int, where isGone: (UInt16) -> Bool) {
+    mutating func forgetEntries(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
         var cursor: UInt32? = UInt32(slot) << 18
         while let start = cursor {
             cursor = index.withHandles(ofSlot: slot, from: start) { handles in
-                for handle in handles where isGone(entries[handle].cache) { remove(handle, isInWheel: entries[handle].state.expires) }
+                for handle in handles where shouldRemove(entries[handle].cache) { remove(handle, isInWheel: entries[handle].state.expires) }
             }
         }
-        entering.end(slot, where: isGone)
+        entering.end(slot, where: shouldRemove)
         publishAge()
     }
 
@@ -199,31 +199,31 @@ enum KeyBytes {
     @inline(__always)
     static func areEqual(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Bool {
         guard left.count == right.count else { return false }
-        guard let ours = left.baseAddress, let theirs = right.baseAddress else { return true }  // Both keys are empty.
-        return areEqual(ours, theirs, left.count)
+        guard let lhs = left.baseAddress, let rhs = right.baseAddress else { return true }  // Both keys are empty.
+        return areEqual(lhs, rhs, left.count)
     }
 
     @inline(__always)
-    static func areEqual(_ ours: UnsafeRawPointer, _ theirs: UnsafeRawPointer, _ count: Int) -> Bool {
+    static func areEqual(_ lhs: UnsafeRawPointer, _ rhs: UnsafeRawPointer, _ count: Int) -> Bool {
         guard count >= 8 else {
             var offset = 0
             while offset < count {
-                if ours.load(fromByteOffset: offset, as: UInt8.self) != theirs.load(fromByteOffset: offset, as: UInt8.self) { return false }
+                if lhs.load(fromByteOffset: offset, as: UInt8.self) != rhs.load(fromByteOffset: offset, as: UInt8.self) { return false }
                 offset &+= 1
             }
             return true
         }
         var offset = 0
         while offset < count &- 8 {
-            if ours.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-                != theirs.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+            if lhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+                != rhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
             {
                 return false
             }
             offset &+= 8
         }
         // The last word overlaps the one before unless the length is a multiple of eight.
-        return ours.loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self)
-            == theirs.loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self)
+        return lhs.loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self)
+            == rhs.loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self)
     }
 }

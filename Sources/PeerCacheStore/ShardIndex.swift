@@ -60,23 +60,24 @@ struct ShardIndex {
 
     func place(_ hash: UInt32) -> Place {
         let first = Int(hash &>> rootShift) &- firstRoot
-        var place = Place(words: UnsafeMutableRawPointer(roots), owner: nil, count: rootCount, position: first, shift: rootShift)
-        while case let word = place.word, word.isDirectory { place = inside(word, place, hash) }
-        return place
+        var location = Place(words: UnsafeMutableRawPointer(roots), owner: nil, count: rootCount, position: first, shift: rootShift)
+        while case let word = location.word, word.isDirectory { location = inside(word, location, hash) }
+        return location
     }
 
-    /// Returns the location for a hash inside the directory that `place` points to.
-    func inside(_ directory: IndexWord, _ place: Place, _ hash: UInt32) -> Place {
-        let shift = place.shift &- UInt32(directory.depth)
+    /// Returns the location for a hash inside the directory that `location` points to.
+    func inside(_ directory: IndexWord, _ location: Place, _ hash: UInt32) -> Place {
+        let shift = location.shift &- UInt32(directory.depth)
         let position = Int(hash &>> shift) & ((1 &<< directory.depth) &- 1)
-        return Place(words: address(directory.offset), owner: place.address, count: 1 << directory.depth, position: position, shift: shift)
+        return Place(
+            words: address(directory.offset), owner: location.address, count: 1 << directory.depth, position: position, shift: shift)
     }
 
     /// Returns the first hash after the block, or the empty range, that contains `hash`.
-    func end(of place: Place, _ hash: UInt32) -> UInt64 {
-        let run = place.run
-        let beyond = UInt64(run.upperBound - place.position) << UInt64(place.shift)
-        return ((UInt64(hash) >> UInt64(place.shift)) << UInt64(place.shift)) + beyond
+    func end(of location: Place, _ hash: UInt32) -> UInt64 {
+        let run = location.run
+        let distance = UInt64(run.upperBound - location.position) << UInt64(location.shift)
+        return ((UInt64(hash) >> UInt64(location.shift)) << UInt64(location.shift)) + distance
     }
 
     var hashes: Range<UInt64> {
@@ -106,11 +107,11 @@ struct ShardIndex {
         var number = Self.line(hash, lines)
         for _ in 0..<min(lines, Self.probeMax) {
             let line = line(block, number)
-            var (places, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
-            while places != 0 {
-                let handle = line.handle(places.trailingZeroBitCount)
+            var (candidates, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
+            while candidates != 0 {
+                let handle = line.handle(candidates.trailingZeroBitCount)
                 if matches(handle) { return handle }
-                places &= places &- 1
+                candidates &= candidates &- 1
             }
             if overflow == 0 { return 0 }
             number = number &+ 1 == lines ? 0 : number &+ 1
@@ -154,11 +155,11 @@ struct ShardIndex {
     /// Removes a handle. Returns `true` if its line is now nearly empty, so that ``shrink(_:_:_:)`` may be worthwhile.
     func remove(_ hash: UInt32, _ handle: UInt32) -> Bool {
         let block = block(hash)
-        guard let (number, place) = locate(hash, handle, block) else {
+        guard let (number, position) = locate(hash, handle, block) else {
             assertionFailure("an entry is not in the index")
             return false
         }
-        line(block, number).occupied &= ~(1 << UInt32(place))
+        line(block, number).occupied &= ~(1 << UInt32(position))
         var passed = Self.line(hash, block.lines)
         while passed != number {
             line(block, passed).overflow -= 1
@@ -170,18 +171,20 @@ struct ShardIndex {
     /// Updates the index after an entry has been relocated.
     func moved(_ hash: UInt32, from old: UInt32, to new: UInt32) {
         let block = block(hash)
-        guard let (number, place) = locate(hash, old, block) else { return assertionFailure("an entry is not in the index") }
-        line(block, number).setHandle(place, new)
+        guard let (number, position) = locate(hash, old, block) else { return assertionFailure("an entry is not in the index") }
+        line(block, number).setHandle(position, new)
     }
 
     private func locate(_ hash: UInt32, _ handle: UInt32, _ block: IndexWord) -> (line: Int, place: Int)? {
         guard !block.isEmpty else { return nil }
         var number = Self.line(hash, block.lines)
         for _ in 0..<min(block.lines, Self.probeMax) {
-            var places = line(block, number).matches(UInt8(truncatingIfNeeded: hash)).places
-            while places != 0 {
-                if line(block, number).handle(places.trailingZeroBitCount) == handle { return (number, places.trailingZeroBitCount) }
-                places &= places - 1
+            var candidates = line(block, number).matches(UInt8(truncatingIfNeeded: hash)).places
+            while candidates != 0 {
+                if line(block, number).handle(candidates.trailingZeroBitCount) == handle {
+                    return (number, candidates.trailingZeroBitCount)
+                }
+                candidates &= candidates - 1
             }
             number = number + 1 == block.lines ? 0 : number + 1
         }
@@ -193,10 +196,10 @@ struct ShardIndex {
         guard !block.isEmpty else { return }
         for number in 0..<block.lines {
             let line = line(block, number)
-            var places = line.occupied
-            while places != 0 {
-                body(line.handle(places.trailingZeroBitCount))
-                places &= places &- 1
+            var candidates = line.occupied
+            while candidates != 0 {
+                body(line.handle(candidates.trailingZeroBitCount))
+                candidates &= candidates &- 1
             }
         }
     }
@@ -204,12 +207,12 @@ struct ShardIndex {
     /// Calls `body` with a copy of the block's handles, so that `body` may change the index.
     @inline(__always)
     func withHandles<Result>(
-        in block: IndexWord, where isWanted: (UInt32) -> Bool = { _ in true }, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
+        in block: IndexWord, where isIncluded: (UInt32) -> Bool = { _ in true }, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
     ) -> Result {
         withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.places) { handles in
             var count = 0
             forEach(in: block) { handle in
-                guard isWanted(handle) else { return }
+                guard isIncluded(handle) else { return }
                 handles[count] = handle
                 count += 1
             }
@@ -220,8 +223,8 @@ struct ShardIndex {
     /// Calls `body` with a slot's entries from `hash` to the end of the block that contains it, in no particular order.
     /// - Returns: The slot's first hash after the block, or `nil` if this was the slot's last block.
     func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
-        let place = place(hash), next = end(of: place, hash)
-        withHandles(in: place.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
+        let location = place(hash), next = end(of: location, hash)
+        withHandles(in: location.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
         return Int(next >> 18) == slot ? UInt32(truncatingIfNeeded: next) : nil
     }
 
@@ -237,11 +240,11 @@ struct ShardIndex {
         var lowest: UInt32 = 0
         var number = Self.line(hash, block.lines)
         for _ in 0..<min(block.lines, Self.probeMax) {
-            var places = line(block, number).occupied
-            while places != 0 {
-                let handle = line(block, number).handle(places.trailingZeroBitCount)
+            var candidates = line(block, number).occupied
+            while candidates != 0 {
+                let handle = line(block, number).handle(candidates.trailingZeroBitCount)
                 if lowest == 0 || entries[handle].stamp < entries[lowest].stamp { lowest = handle }
-                places &= places - 1
+                candidates &= candidates - 1
             }
             number = number + 1 == block.lines ? 0 : number + 1
         }

@@ -20,10 +20,10 @@ struct SlotTable: ~Copyable {
     init(slots: Range<Int>, floorsPerSlot: Int, table: UnsafeMutableRawPointer) {
         self.slots = slots
         floorBits = floorsPerSlot.trailingZeroBitCount
-        let floors = slots.count * floorsPerSlot
-        clocks = table.bindMemory(to: UInt64.self, capacity: floors)
-        isHeldBits = (table + floors * 8).bindMemory(to: UInt64.self, capacity: slots.count / 64)
-        origins = (table + floors * 8 + slots.count / 8).bindMemory(to: UInt32.self, capacity: floors)
+        let watermarkCount = slots.count * floorsPerSlot
+        clocks = table.bindMemory(to: UInt64.self, capacity: watermarkCount)
+        isHeldBits = (table + watermarkCount * 8).bindMemory(to: UInt64.self, capacity: slots.count / 64)
+        origins = (table + watermarkCount * 8 + slots.count / 8).bindMemory(to: UInt32.self, capacity: watermarkCount)
     }
 
     static func tableBytes(slots: Int, floorsPerSlot: Int) -> Int { slots * floorsPerSlot * 12 + slots / 8 }
@@ -55,9 +55,9 @@ struct SlotTable: ~Copyable {
         isHeldBits[word] = isHeldBits[word] & ~(1 << UInt64(slot & 63))
         heldCount -= 1
         let first = (slot - slots.lowerBound) << floorBits
-        for floor in first..<first + (1 << floorBits) {
-            clocks[floor] = 0
-            origins[floor] = 0
+        for position in first..<first + (1 << floorBits) {
+            clocks[position] = 0
+            origins[position] = 0
         }
     }
 
@@ -80,11 +80,11 @@ struct SlotTable: ~Copyable {
     /// Returns whether all watermarks of a slot are zero.
     func hasNoFloor(_ slot: Int) -> Bool {
         guard isHeld(slot) else { return true }
-        var floor = (slot - slots.lowerBound) << floorBits
-        let end = floor + (1 << floorBits)
+        var position = (slot - slots.lowerBound) << floorBits
+        let end = position + (1 << floorBits)
         // This is called for every slot in a row, so a closure would take seconds in a debug build.
-        while floor < end, clocks[floor] == 0, origins[floor] == 0 { floor += 1 }
-        return floor == end
+        while position < end, clocks[position] == 0, origins[position] == 0 { position += 1 }
+        return position == end
     }
 
     /// Raises a bucket's watermark. It has no effect if the watermark is already as high, or if the slot is not held.

@@ -34,8 +34,8 @@ extension ByteStore {
     /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.
     package func wants(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64) -> Bool {
         guard isHeld(id.slot) else { return false }
-        guard let held = heldWithVersion(id, key) else { return guardStamp(id, key) < stamp }
-        return version != held.sourceVersion ? version > held.sourceVersion : stamp > held.stamp
+        guard let stored = heldWithVersion(id, key) else { return guardStamp(id, key) < stamp }
+        return version != stored.sourceVersion ? version > stored.sourceVersion : stamp > stored.stamp
     }
 }
 
@@ -68,13 +68,13 @@ extension Shard {
         }
         guard found != 0, shared.caches.pointee.isVersioned(request.id.cache.value), let new = SourceVersion.read(request.value)
         else { return nil }
-        let (held, heldStamp) = (sourceVersion(entries[found]), entries[found].stamp)
-        if new < held {
-            if stamp > heldStamp, !isMinted { raiseFloor(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
+        let (stored, storedStamp) = (sourceVersion(entries[found]), entries[found].stamp)
+        if new < stored {
+            if stamp > storedStamp, !isMinted { raiseFloor(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
             return .older
         }
-        guard new > held, stamp <= heldStamp, stamp > shared.caches.pointee.floor(request.id.cache.value) else { return nil }
-        raiseFloor(hash: request.hash, to: heldStamp.successor, of: request.id.cache.value)
+        guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.floor(request.id.cache.value) else { return nil }
+        raiseFloor(hash: request.hash, to: storedStamp.successor, of: request.id.cache.value)
         return .newer
     }
 }

@@ -80,8 +80,8 @@ struct ShardAges: ~Copyable {
 
     /// Returns the next shard in round-robin order.
     func next() -> Int {
-        let turn = hand.wrappingAdd(1, ordering: .relaxed).newValue
-        return Int(UInt(bitPattern: turn) % UInt(count))
+        let sequence = hand.wrappingAdd(1, ordering: .relaxed).newValue
+        return Int(UInt(bitPattern: sequence) % UInt(count))
     }
 
     /// Checks the next eight shards and returns the one with the oldest value, if that value is much older than `own`. A shard that would

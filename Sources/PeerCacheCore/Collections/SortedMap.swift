@@ -20,8 +20,8 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
         }
         set {
             let index = position(of: key)
-            let isHeld = index < keyStorage.count && keyStorage[index] == key
-            switch (isHeld, newValue) {
+            let exists = index < keyStorage.count && keyStorage[index] == key
+            switch (exists, newValue) {
             case (true, let value?): valueStorage[index] = value
             case (false, let value?):
                 keyStorage.insert(key, at: index)
@@ -58,8 +58,8 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
         for index in keyStorage.indices { change(keyStorage[index], &valueStorage[index]) }
     }
 
-    @inlinable package mutating func removeAll(where isGone: (Key, Value) -> Bool) {
-        let kept = keyStorage.indices.filter { !isGone(keyStorage[$0], valueStorage[$0]) }
+    @inlinable package mutating func removeAll(where shouldRemove: (Key, Value) -> Bool) {
+        let kept = keyStorage.indices.filter { !shouldRemove(keyStorage[$0], valueStorage[$0]) }
         guard kept.count < keyStorage.count else { return }
         keyStorage = kept.map { keyStorage[$0] }
         valueStorage = kept.map { valueStorage[$0] }

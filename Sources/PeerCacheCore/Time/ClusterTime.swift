@@ -79,9 +79,9 @@ package struct ClusterTime: Sendable {
     /// cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
     /// - Returns: `false` if the reading is too far ahead. Nothing has changed then.
     package mutating func hear(_ reading: UInt64, at now: Int64) -> Bool {
-        let mine = milliseconds(at: now), milliseconds = now / 1_000_000
-        guard hybrid.merge(reading, wallMilliseconds: mine, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
-        let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: mine)
+        let local = milliseconds(at: now), milliseconds = now / 1_000_000
+        guard hybrid.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
+        let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: local)
         let step = min(ahead, (milliseconds &- followedAt) / 1000, Self.stepMillisecondsMax)
         if step > 0 { (offset, followedAt) = (offset &+ step, milliseconds) }
         return true
@@ -96,21 +96,21 @@ package struct ClusterTime: Sendable {
     package mutating func meet(
         _ peer: PeerID, _ reading: UInt64, weight theirWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
     ) -> Verdict {
-        let mine = milliseconds(at: now), theirs = HybridLogicalClock.milliseconds(of: reading), own = weight(members: members, at: now)
-        let isAhead = Self.isApart(theirs, above: mine), isBehind = Self.isApart(mine, above: theirs &+ delay)
-        guard theirs > 0, isAhead || isBehind else {
+        let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading), own = weight(members: members, at: now)
+        let isAhead = Self.isApart(remote, above: local), isBehind = Self.isApart(local, above: remote &+ delay)
+        guard remote > 0, isAhead || isBehind else {
             _ = hear(reading, at: now)
             return .accepted
         }
         func wallAgrees() -> Bool {
             let wall = wall()
-            return !Self.isApart(theirs, above: wall) && !Self.isApart(wall, above: theirs &+ delay)
+            return !Self.isApart(remote, above: wall) && !Self.isApart(wall, above: remote &+ delay)
         }
         if own == 0 {
             // Between two newcomers, the one that is behind yields, because moving forwards loses nothing.
-            if theirWeight > 0 || isAhead { return giveWay(to: theirs, at: now) }
+            if theirWeight > 0 || isAhead { return giveWay(to: remote, at: now) }
         } else if contradictsForLong(peer, at: now), theirWeight > own || theirWeight == own && wallAgrees() {
-            return giveWay(to: theirs, at: now)
+            return giveWay(to: remote, at: now)
         }
         // A newcomer that is behind will move forwards when it reads this peer's hello.
         return theirWeight == 0 && isBehind ? .accepted : .refused
@@ -124,8 +124,8 @@ package struct ClusterTime: Sendable {
         return true
     }
 
-    private mutating func giveWay(to theirs: UInt64, at now: Int64) -> Verdict {
-        let offset = Int64(clamping: theirs) &- now / 1_000_000
+    private mutating func giveWay(to remote: UInt64, at now: Int64) -> Verdict {
+        let offset = Int64(clamping: remote) &- now / 1_000_000
         guard offset > self.offset else {
             nextOffset = offset
             return .startsOver

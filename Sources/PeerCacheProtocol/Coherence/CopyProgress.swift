@@ -26,12 +26,12 @@ package struct CopyProgress: Sendable {
     }
 
     /// Records that the write is about to be sent to these replicas. From now on, a broken connection may lose it.
-    package mutating func sends(_ side: Int, slot: Slot, to holders: [PeerID]) {
-        for holder in holders { sent[side][holder, default: SlotSet()].insert(slot) }
+    package mutating func sends(_ bufferIndex: Int, slot: Slot, to replicas: [PeerID]) {
+        for replica in replicas { sent[bufferIndex][replica, default: SlotSet()].insert(slot) }
     }
 
     /// Records that the write has been sent, so that it reaches the replicas before any later message.
-    package mutating func ended(_ side: Int) { writers[side] -= 1 }
+    package mutating func ended(_ bufferIndex: Int) { writers[bufferIndex] -= 1 }
 
     /// Begins a round, unless one is running or there is nothing to confirm. Pass a newly minted `clock`, so later writes are above it.
     package mutating func beginRound(clock: UInt64) {
@@ -50,7 +50,7 @@ package struct CopyProgress: Sendable {
     }
 
     /// Returns the slots whose writes may still be in flight to a replica.
-    package func slots(sentTo holder: PeerID) -> SlotSet { (sent[0][holder] ?? SlotSet()).union(sent[1][holder] ?? SlotSet()) }
+    package func slots(sentTo replica: PeerID) -> SlotSet { (sent[0][replica] ?? SlotSet()).union(sent[1][replica] ?? SlotSet()) }
 
     /// Records the result of checking one of the replicas in ``sentInRound``.
     /// - Parameter connectionCount: The number of open connections to the replica.

@@ -154,14 +154,14 @@ package struct EverywhereMachine: Sendable {
     package mutating func follow(digest: UInt64, _ members: () -> Members) {
         guard digest != self.members?.digest else { return }
         let new = members()
-        var followed: [PeerID: Other] = [:]
+        var updated: [PeerID: Other] = [:]
         for id in new.others {
-            followed[id] = others[id] ?? Other()
+            updated[id] = others[id] ?? Other()
             // A member may have fallen behind when a peer died or returned, and a deploy can add instances that know the value.
-            followed[id]?.pollAt = .min
-            followed[id]?.forgive()
+            updated[id]?.pollAt = .min
+            updated[id]?.forgive()
         }
-        (others, self.members) = (followed, new)
+        (others, self.members) = (updated, new)
         byHash = new.electable.map { ($0, rank($0)) }.sorted { $0.1 < $1.1 }.map(\.0)
         elect()
     }
@@ -187,20 +187,20 @@ package struct EverywhereMachine: Sendable {
         guard let members else { return [] }
         let leader = leader, leads = leader == members.me, nanoseconds = now.nanoseconds
         // If only this instance cannot reach the leader, it polls the next member in the ranking instead.
-        let deputy = leads ? nil : ranked.first { others[$0]?.misses == 0 }
+        let fallbackLeader = leads ? nil : ranked.first { others[$0]?.misses == 0 }
         var effects: [Effect] = []
         if searchEnds == nil { searchEnds = nanoseconds &+ Self.searchNanoseconds }
         // An instance without a value asks one member at a time, because each would send the whole value.
-        var mayAsk = held > .zero || !members.others.contains { others[$0]?.isAsked == true }
+        var canSend = held > .zero || !members.others.contains { others[$0]?.isAsked == true }
         // The instance that loaded the value compares with all members, even if it is not the leader.
-        let tellsAll = leads || reloads > 0 || held == goodStamp
-        for id in members.others where mayAsk {
+        let notifiesAll = leads || reloads > 0 || held == goodStamp
+        for id in members.others where canSend {
             guard let other = others[id], !other.isAsked, !other.isOut, nanoseconds >= other.retryAt else { continue }
-            let tells = (tellsAll || held == .zero) && other.has.map { $0 < held } ?? true
-            guard tells || (id == leader || id == deputy) && nanoseconds >= other.pollAt else { continue }
+            let shouldNotify = (notifiesAll || held == .zero) && other.has.map { $0 < held } ?? true
+            guard shouldNotify || (id == leader || id == fallbackLeader) && nanoseconds >= other.pollAt else { continue }
             others[id]?.isAsked = true
             effects.append(.compare(id))
-            mayAsk = held > .zero
+            canSend = held > .zero
         }
         while let oldest = loads.first, nanoseconds &- oldest.began >= Self.loadNanoseconds {
             loads.removeFirst()
@@ -230,10 +230,10 @@ package struct EverywhereMachine: Sendable {
 
     /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.
     private func isDue(_ now: Instant) -> Bool {
-        guard let me = members?.me, let turn = ranked.firstIndex(of: me) else { return false }
-        let patience = Int64(turn) * Self.turnNanoseconds, dueAt = held.milliseconds + refreshMilliseconds
-        guard held == .zero else { return dueAt + UInt64(patience / 1_000_000) <= now.clusterMilliseconds }
-        return turn == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- patience >= searchEnds ?? .max
+        guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
+        let fallbackDelay = Int64(position) * Self.turnNanoseconds, dueAt = held.milliseconds + refreshMilliseconds
+        guard held == .zero else { return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds }
+        return position == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- fallbackDelay >= searchEnds ?? .max
     }
 
     private func hasSearched(_ now: Int64) -> Bool {
@@ -271,24 +271,24 @@ package struct EverywhereMachine: Sendable {
 
     /// Handles a comparison request, which carries the sender's stamp and membership digest.
     package mutating func asked(by other: PeerID, _ stamp: Stamp, digest: UInt64) -> Verdict {
-        guard let asker = others[other] else { return .stranger }
-        if asker.isOut {
+        guard let requester = others[other] else { return .stranger }
+        if requester.isOut {
             others[other]?.forgive()
             elect()
         }
         if stamp != held { return stamp < held ? .newer : .behind }
-        let agrees = digest == members?.digest
-        if agrees { others[other]?.has = stamp }
-        return .same(agrees: agrees && complete == held)
+        let digestsMatch = digest == members?.digest
+        if digestsMatch { others[other]?.has = stamp }
+        return .same(agrees: digestsMatch && complete == held)
     }
 
-    package mutating func answered(by id: PeerID, _ answer: Answer, now: Instant) {
+    package mutating func answered(by id: PeerID, _ response: Answer, now: Instant) {
         guard var other = others[id] else { return }
         other.isAsked = false
         other.pollAt = now.nanoseconds &+ Self.pollNanoseconds
         let retryAt = now.nanoseconds &+ Self.retryNanoseconds, wasOut = other.isOut
-        if answer != .none { other.misses = 0 }
-        switch answer {
+        if response != .none { other.misses = 0 }
+        switch response {
         case .has(let stamp): other.has = max(stamp, other.has ?? .zero)
         case .heard: other.has = other.has ?? .zero
         case .disagrees: other.retryAt = retryAt

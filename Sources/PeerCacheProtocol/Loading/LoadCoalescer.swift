@@ -131,9 +131,9 @@ package struct LoadCoalescer: Sendable {
     /// The number of running loads.
     package var count: Int { loads.count }
 
-    /// - Parameter guardStamp: The key's latest known stamp.
-    package func progress(of key: LoadKey, guard guardStamp: Stamp, now: Instant) -> Progress {
-        if let lease = newest[key], lease > guardStamp, let load = loads[lease] { return .running(now - load.start) }
+    /// - Parameter stamp: The key's latest known stamp.
+    package func progress(of key: LoadKey, guard stamp: Stamp, now: Instant) -> Progress {
+        if let lease = newest[key], lease > stamp, let load = loads[lease] { return .running(now - load.start) }
         return pauses.isPaused(key.hash, at: now) ? .paused : .none
     }
 
@@ -144,18 +144,18 @@ package struct LoadCoalescer: Sendable {
     }
 
     /// Returns the lease that is lent to this waiter, or `nil` if no load is waiting for its result.
-    package func lease(of holder: WaiterID) -> Stamp? {
-        leases[holder].flatMap { loads[$0]?.lending?.holders.contains(holder) == true ? $0 : nil }
+    package func lease(of leaseholder: WaiterID) -> Stamp? {
+        leases[leaseholder].flatMap { loads[$0]?.lending?.holders.contains(leaseholder) == true ? $0 : nil }
     }
 
     /// - Complexity: O(1), except that `.tick` is O(loads) and resuming n waiters is O(n log n).
     package mutating func handle(_ input: Input, now: Instant, into effects: inout [Effect]) {
         switch input {
-        case .miss(let key, let waiter, let lease, let guardStamp, let isKept, let canLoad):
-            miss(key, waiter, lease, guardStamp, canLoad: canLoad, now, &effects)
-            if isKept, let running = leases[waiter] { loads[running]?.isKept = true }
-        case .refresh(let key, let lease, let guardStamp):
-            switch progress(of: key, guard: guardStamp, now: now) {
+        case .miss(let key, let waiter, let lease, let latestKnownStamp, let outlivesWaiters, let canLoad):
+            miss(key, waiter, lease, latestKnownStamp, canLoad: canLoad, now, &effects)
+            if outlivesWaiters, let running = leases[waiter] { loads[running]?.isKept = true }
+        case .refresh(let key, let lease, let latestKnownStamp):
+            switch progress(of: key, guard: latestKnownStamp, now: now) {
             case .running: if let running = newest[key] { loads[running]?.isKept = true }
             case .none where loads.count < loadsMax: start(key, lease, Load(key: key, start: now, isKept: true, waiters: []), &effects)
             case .none, .paused: break
@@ -165,18 +165,18 @@ package struct LoadCoalescer: Sendable {
             guard loads[lease] != nil else { return effects.append(.nobodyLoads(lease: lease)) }
             loads[lease]?.lending = Lending(hasLoader: hasLoader, second: now + timeout / 2)
             lend(lease, &effects)
-        case .delivered(let holder, let waiter):
-            guard let lease = lease(of: holder) else { return }
-            for holder in loads[lease]?.lending?.holders ?? [] { leases[holder] = nil }
+        case .delivered(let leaseholder, let waiter):
+            guard let lease = lease(of: leaseholder) else { return }
+            for leaseholder in loads[lease]?.lending?.holders ?? [] { leases[leaseholder] = nil }
             loads[lease]?.lending = nil
             // The delivered value must be stored even if there are no waiters.
             loads[lease]?.isKept = true
             if let waiter { join(lease, waiter, canLoad: false) }
-        case .finished(let lease, let hasFailed, let isVoid):
+        case .finished(let lease, let hasFailed, let isDiscarded):
             // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
             guard let load = remove(lease) else { return }
             // A refresh that stored nothing counts as a failure, because the next read would otherwise start it again.
-            if !hasFailed, !(isVoid && load.waiters.isEmpty) {
+            if !hasFailed, !(isDiscarded && load.waiters.isEmpty) {
                 pauses.succeeded(load.key.hash)
             } else if load.isKept {
                 pauses.failed(load.key.hash, at: now)
@@ -185,9 +185,9 @@ package struct LoadCoalescer: Sendable {
         case .abandoned(let waiter):
             guard let lease = leases.removeValue(forKey: waiter) else { return }
             loads[lease]?.waiters.remove(waiter)
-            let wasHolder = loads[lease]?.lending?.holders.remove(waiter) != nil
+            let wasLeaseholder = loads[lease]?.lending?.holders.remove(waiter) != nil
             guard let load = loads[lease], load.waiters.isEmpty, load.lending?.holders.isEmpty ?? true, !load.isKept else {
-                if wasHolder { lend(lease, &effects) }
+                if wasLeaseholder { lend(lease, &effects) }
                 return
             }
             _ = remove(lease)
@@ -205,9 +205,10 @@ package struct LoadCoalescer: Sendable {
     }
 
     private mutating func miss(
-        _ key: LoadKey, _ waiter: WaiterID, _ lease: Stamp, _ guardStamp: Stamp, canLoad: Bool, _ now: Instant, _ effects: inout [Effect]
+        _ key: LoadKey, _ waiter: WaiterID, _ lease: Stamp, _ latestKnownStamp: Stamp, canLoad: Bool, _ now: Instant,
+        _ effects: inout [Effect]
     ) {
-        if let running = newest[key], running > guardStamp, let waiting = loads[running]?.waiters.count {
+        if let running = newest[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
             guard waiting < waitersMax else { return effects.append(.refuse(waiter)) }
             join(running, waiter, canLoad: canLoad)
             if canLoad { lendSecond(running, now, &effects) }
@@ -254,7 +255,7 @@ package struct LoadCoalescer: Sendable {
         guard let load = loads.removeValue(forKey: lease) else { return nil }
         if newest[load.key] == lease { newest[load.key] = nil }
         for waiter in load.waiters { leases[waiter] = nil }
-        for holder in load.lending?.holders ?? [] { leases[holder] = nil }
+        for leaseholder in load.lending?.holders ?? [] { leases[leaseholder] = nil }
         return load
     }
 }

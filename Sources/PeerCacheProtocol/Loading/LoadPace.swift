@@ -30,9 +30,9 @@ package struct LoadPace: Sendable {
             running += 1
             return next - 1
         }
-        guard let again = refused.popLast() else { return nil }
+        guard let retry = refused.popLast() else { return nil }
         running += 1
-        return again
+        return retry
     }
 
     /// Records that a load has finished.

@@ -90,8 +90,8 @@ package struct CallerOperation: Sendable {
         switch event {
         case .begins: return ask(owner)
         case .notAuthoritative: return giveUp
-        case .waited(let hasCome):
-            if !hasCome, let stepAfterTimeout { return stepAfterTimeout }
+        case .waited(let wasSignalled):
+            if !wasSignalled, let stepAfterTimeout { return stepAfterTimeout }
             return hasTime ? ask(owner) : giveUp
         case .refused(let isAgreed):
             guard hasTime else { return giveUp }
@@ -102,24 +102,24 @@ package struct CallerOperation: Sendable {
         case .tooLate:
             defer { wasTooLate = true }
             return wasTooLate || !hasTime ? .fail : ask(owner)
-        case .unanswered(let silence, let mayHaveWritten):
-            self.silence = silence
+        case .unanswered(let failure, let mayHaveWritten):
+            self.silence = failure
             guard let asked else { return giveUp }
             if case .read = kind {
-                if silence == .silent || hasAskedAgain || !hasTime { return .askCopies(of: asked) }
+                if failure == .silent || hasAskedAgain || !hasTime { return .askCopies(of: asked) }
                 hasAskedAgain = true
                 // There may be a new connection already.
                 return wait(for: asked, 0, now, otherwise: .askCopies(of: asked))
             }
             if mayHaveWritten { unansweredWrites += 1 }
             guard hasTime, unansweredWrites < (kind == .change ? 1 : Self.maxUnanswered) else { return .fail }
-            return wait(for: silence == .silent ? nil : asked, .max, now, otherwise: .fail)
+            return wait(for: failure == .silent ? nil : asked, .max, now, otherwise: .fail)
         case .heldNowhere(let isReached):
             guard isReached, !hasWaited, hasTime else { return .load }
             hasWaited = true
             // The owner has just joined and is about to connect, or has just crashed and is about to be replaced.
-            let isPatient = kind == .read(loads: false, isPatient: true)
-            if silence != .silent { return wait(for: asked, isPatient ? .max : Self.typicalFailover, now) }
+            let waitsForSuccessor = kind == .read(loads: false, isPatient: true)
+            if silence != .silent { return wait(for: asked, waitsForSuccessor ? .max : Self.typicalFailover, now) }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)
         }
     }

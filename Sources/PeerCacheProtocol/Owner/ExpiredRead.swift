@@ -38,9 +38,9 @@ package struct RefreshPoint: Hashable, Sendable {
     package func isReached(hash: UInt64, stamp: Stamp, leftMilliseconds: UInt64?, nowMilliseconds: UInt64) -> Bool {
         guard let left = leftMilliseconds, left > 0 else { return false }
         let age = nowMilliseconds > stamp.milliseconds ? nowMilliseconds - stamp.milliseconds : 0
-        let life = Double(age) + Double(left)
+        let lifetime = Double(age) + Double(left)
         var random = SplitMix64(seed: hash ^ stamp.clock)
         let later = (Self.whole - min(share, Self.whole)) / 2 * (random.next() >> 48) / Self.whole
-        return Double(age) * Double(Self.whole) >= life * Double(share + later)
+        return Double(age) * Double(Self.whole) >= lifetime * Double(share + later)
     }
 }

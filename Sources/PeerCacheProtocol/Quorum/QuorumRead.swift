@@ -81,10 +81,10 @@ package struct QuorumRead: Sendable {
         writes = Array(repeating: .none, count: max(0, voters))
     }
 
-    package mutating func answered(_ voter: Int, _ answer: Answer) {
+    package mutating func answered(_ voter: Int, _ response: Answer) {
         guard voters.indices.contains(voter) else { return }
         if asking == voter { asking = nil }
-        voters[voter] = .answered(answer)
+        voters[voter] = .answered(response)
     }
 
     /// Records that a voter did not respond, abstained, or did not store the write-back.
@@ -102,7 +102,7 @@ package struct QuorumRead: Sendable {
         guard case .sent(let version) = writes[voter] else { return }
         writes[voter] = .none
         let written = Answer(guardStamp: stamp, isHeld: true, version: version)
-        if case .answered(let answer) = voters[voter], answer.isNotOlder(than: written) { return }
+        if case .answered(let response) = voters[voter], response.isNotOlder(than: written) { return }
         voters[voter] = .answered(written)
     }
 
@@ -111,47 +111,47 @@ package struct QuorumRead: Sendable {
 
     /// Returns the next step. The machine assumes that the caller carries out every `.ask` and `.write`.
     package mutating func next() -> Step {
-        let answers = voters.enumerated().compactMap { position, voter -> (Int, Answer)? in
-            if case .answered(let answer) = voter { (position, answer) } else { nil }
+        let responses = voters.enumerated().compactMap { position, voter -> (Int, Answer)? in
+            if case .answered(let response) = voter { (position, response) } else { nil }
         }
         let isWaiting = voters.contains(.asked)
-        guard let newest = answers.map(\.1).filter(\.isHeld).max(by: { $0.isOlder(than: $1) }) else {
-            if answers.count >= answersMin { return .miss(guard: answers.map(\.1.guardStamp).max() ?? .zero) }
-            return askMore(max(scheme.votersMin, answersMin) - answers.count, isWaiting, otherwise: .noQuorum)
+        guard let newest = responses.map(\.1).filter(\.isHeld).max(by: { $0.isOlder(than: $1) }) else {
+            if responses.count >= answersMin { return .miss(guard: responses.map(\.1.guardStamp).max() ?? .zero) }
+            return askMore(max(scheme.votersMin, answersMin) - responses.count, isWaiting, otherwise: .noQuorum)
         }
         let stamp = newest.guardStamp
-        let highest = answers.map(\.1.guardStamp).max() ?? .zero
+        let highest = responses.map(\.1.guardStamp).max() ?? .zero
         // A voter with a higher watermark may have dropped a newer value, so it cannot confirm this one.
-        guard answers.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
-            let otherwise = missed(answers.count, highest)
+        guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
+            let otherwise = missed(responses.count, highest)
             return askMore(
-                answers.count >= scheme.votersMin ? voters.count : scheme.votersMin - answers.count, isWaiting, otherwise: otherwise)
+                responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count, isWaiting, otherwise: otherwise)
         }
-        let source = answers.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
+        let source = responses.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
         guard let source else {
             if asking != nil { return .wait }
-            guard let holder = answers.first(where: { $0.1.isSame(as: newest) && !tried.contains($0.0) }) else {
-                return missed(answers.count, highest)
+            guard let candidate = responses.first(where: { $0.1.isSame(as: newest) && !tried.contains($0.0) }) else {
+                return missed(responses.count, highest)
             }
-            tried.append(holder.0)
-            asking = holder.0
-            return .askForValue(holder.0)
+            tried.append(candidate.0)
+            asking = candidate.0
+            return .askForValue(candidate.0)
         }
-        if answers.count(where: { $0.1.isNotOlder(than: newest) }) >= scheme.ackedBy {
+        if responses.count(where: { $0.1.isNotOlder(than: newest) }) >= scheme.ackedBy {
             return source.1.isTombstone ? .miss(guard: highest) : .hit(stamp, valueFrom: source.0)
         }
         let lagging = voters.indices.filter { position in
-            if case .answered(let answer) = voters[position] { return !answer.isNotOlder(than: newest) && writes[position] == .none }
+            if case .answered(let response) = voters[position] { return !response.isNotOlder(than: newest) && writes[position] == .none }
             return writes[position] == .none
         }
         let isWriting = writes.contains { if case .sent = $0 { true } else { false } }
-        if lagging.isEmpty { return isWriting ? .wait : missed(answers.count, highest) }
+        if lagging.isEmpty { return isWriting ? .wait : missed(responses.count, highest) }
         for position in lagging { writes[position] = .sent(version: newest.version) }
         version = newest.version
         return .write(stamp, to: lagging)
     }
 
-    private func missed(_ answers: Int, _ highest: Stamp) -> Step { answers >= answersMin ? .miss(guard: highest) : .noQuorum }
+    private func missed(_ responseCount: Int, _ highest: Stamp) -> Step { responseCount >= answersMin ? .miss(guard: highest) : .noQuorum }
 
     private mutating func askMore(_ count: Int, _ isWaiting: Bool, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .asked }

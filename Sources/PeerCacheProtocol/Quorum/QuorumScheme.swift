@@ -95,9 +95,9 @@ package struct OpenLists: Hashable, Sendable {
         // This runs for every list of every slot in a seal, so it avoids copying lists and comparing their voters.
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
             // The copy shares its arrays with the other slots of the list, which makes comparing them cheap.
-            var heard = list
-            (heard.entered, heard.voted, heard.votedAt) = (0, [], [])
-            lists.append(heard)
+            var received = list
+            (received.entered, received.voted, received.votedAt) = (0, [], [])
+            lists.append(received)
             return true
         }
         lists[position].hear(since: list.since)

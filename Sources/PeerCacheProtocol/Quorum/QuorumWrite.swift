@@ -75,16 +75,16 @@ package struct QuorumWrite: Sendable {
                 isWritten = true
                 return .write(stamp)
             }
-            let given = acks.count { $0 == .given }, forgotten = acks.count { $0 == .forgotten }
-            if given >= scheme.ackedBy { return .done(stamp) }
+            let ackCount = acks.count { $0 == .given }, forgotten = acks.count { $0 == .forgotten }
+            if ackCount >= scheme.ackedBy { return .done(stamp) }
             if acks.count - forgotten < scheme.ackedBy { return .forgotten(stamp) }
-            return given + acks.count { $0 == .none } < scheme.ackedBy ? .noQuorum : .wait
+            return ackCount + acks.count { $0 == .none } < scheme.ackedBy ? .noQuorum : .wait
         }
-        let answers = voters.count { $0 == .answered }
-        if answers >= scheme.readFrom { return .mint(above: highest) }
+        let responseCount = voters.count { $0 == .answered }
+        if responseCount >= scheme.readFrom { return .mint(above: highest) }
         let waiting = voters.count { $0 == .asked }
-        if answers + waiting >= scheme.readFrom { return .wait }
-        let more = take(scheme.readFrom - answers - waiting)
+        if responseCount + waiting >= scheme.readFrom { return .wait }
+        let more = take(scheme.readFrom - responseCount - waiting)
         if more.isEmpty { return waiting > 0 ? .wait : .noQuorum }
         return .ask(more)
     }

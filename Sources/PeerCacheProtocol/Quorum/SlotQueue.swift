@@ -15,20 +15,20 @@ struct SlotQueue: Sendable {
     mutating func append(_ slot: Slot) { slots.append(slot) }
 
     /// - Complexity: O(queued slots).
-    mutating func remove(_ gone: SlotSet) {
-        guard let next = rest.first, rest.contains(where: { gone.contains($0) }) else { return }
-        (slots, first) = (rest.filter { !gone.contains($0) }, 0)
-        if gone.contains(next) { bucket = 0 }
+    mutating func remove(_ removed: SlotSet) {
+        guard let next = rest.first, rest.contains(where: { removed.contains($0) }) else { return }
+        (slots, first) = (rest.filter { !removed.contains($0) }, 0)
+        if removed.contains(next) { bucket = 0 }
         call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
 
     /// Records that a batch finished the request's first `count` slots, some of which may have been removed, and stopped at bucket `next`.
     /// - Returns: `false` if the batch made no progress, or reports more slots than were requested.
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
-        let asked = request.slots
-        guard count > 0 || next > request.bucket, count <= asked.count else { return false }
-        for slot in asked.prefix(count) where rest.first == slot { first += 1 }
-        bucket = count < asked.count && rest.first == asked[count] ? next : 0
+        let requested = request.slots
+        guard count > 0 || next > request.bucket, count <= requested.count else { return false }
+        for slot in requested.prefix(count) where rest.first == slot { first += 1 }
+        bucket = count < requested.count && rest.first == requested[count] ? next : 0
         if first == slots.count { (slots, first) = ([], 0) }
         return true
     }

@@ -6,11 +6,11 @@ extension VoterMachine {
     mutating func query(_ effects: inout [Effect]) {
         guard queryAt.map({ $0 <= now }) ?? true else { return }
         queryAt = now + configuration.queryEvery
-        var wanted = SortedMap<PeerID, SlotSet>()
+        var queries = SortedMap<PeerID, SlotSet>()
         for slot in unfinished.slots {
-            for peer in finish(slot, &effects) where present.contains(peer) { wanted.insert(slot, for: peer) }
+            for peer in finish(slot, &effects) where present.contains(peer) { queries.insert(slot, for: peer) }
         }
-        for (peer, slots) in zip(wanted.keys, wanted.values) where !isQuerying(peer) {
+        for (peer, slots) in zip(queries.keys, queries.values) where !isQuerying(peer) {
             let all = slots.slots
             for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
                 let part = SlotSet(all[start..<min(all.count, start + Seal.slotsMax)])
@@ -31,17 +31,17 @@ extension VoterMachine {
     /// - Returns: The voters that are not known to be voting yet.
     @discardableResult private mutating func finish(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
         let voters = voters(slot)
-        let silent = voters.filter { $0 != me && told[$0]?.voting.contains(slot) != true }
-        if silent.isEmpty, !voters.isEmpty {
+        let nonVoting = voters.filter { $0 != me && told[$0]?.voting.contains(slot) != true }
+        if nonVoting.isEmpty, !voters.isEmpty {
             if voting.contains(slot) { close(slot) } else { forget(slot, &effects) }
         }
-        return silent
+        return nonVoting
     }
 
-    mutating func queryAnswered(by peer: PeerID, asked slots: SlotSet, _ answer: Answer, _ effects: inout [Effect]) {
-        guard case .sealed(let answer) = answer else { return }
-        told.change(peer, default: Told()) { $0.voting.formUnion(answer.voting.intersection(slots)) }
-        for slot in answer.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
+    mutating func queryAnswered(by peer: PeerID, asked slots: SlotSet, _ response: Answer, _ effects: inout [Effect]) {
+        guard case .sealed(let response) = response else { return }
+        told.change(peer, default: Told()) { $0.voting.formUnion(response.voting.intersection(slots)) }
+        for slot in response.voting.intersection(slots).intersection(unfinished).slots { finish(slot, &effects) }
     }
 
     /// Drops the old lists once all voters are voting. Any voter that is sealed from now on leaves this list or a later one.

@@ -28,10 +28,11 @@ extension VoterMachine {
         }
     }
 
-    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ answer: Answer, _ effects: inout [Effect]) {
+    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ response: Answer, _ effects: inout [Effect]) {
         guard sources[peer]?.call == id else { return }
         sources.change(peer) { $0.call = nil }
-        guard case .pulled(let count, let next, _) = answer, sources.change(peer, { $0.finish(request, count: count, next: next) }) == true
+        guard case .pulled(let count, let next, _) = response,
+            sources.change(peer, { $0.finish(request, count: count, next: next) }) == true
         else { return _ = sources.change(peer) { $0.retryAt = now + configuration.retryAfter } }
         for slot in request.slots.prefix(count) where sourcesLeft[slot.index] > 0 {
             sourcesLeft[slot.index] -= 1

@@ -9,8 +9,8 @@ extension VoterMachine {
         if slots.isEmpty { return }
         told.updateAll { _, told in told.sealed.subtract(slots) }
         for id in calls.keys {  // The order does not matter, because each entry is updated independently.
-            guard case .seal(let peer, let asked) = calls[id] else { continue }
-            calls[id] = .seal(peer, asked.subtracting(slots))
+            guard case .seal(let peer, let requested) = calls[id] else { continue }
+            calls[id] = .seal(peer, requested.subtracting(slots))
         }
         stopFetching(slots)
         for slot in slots.slots {
@@ -71,38 +71,38 @@ extension VoterMachine {
 
     // MARK: Handling responses
 
-    mutating func sealAnswered(by peer: PeerID, asked slots: SlotSet, _ answer: Answer, _ effects: inout [Effect]) {
-        guard case .sealed(let answer) = answer else {
-            if case .disagrees = answer { effects.append(.synchronize(peer)) }
+    mutating func sealAnswered(by peer: PeerID, asked slots: SlotSet, _ response: Answer, _ effects: inout [Effect]) {
+        guard case .sealed(let response) = response else {
+            if case .disagrees = response { effects.append(.synchronize(peer)) }
             for slot in slots.slots where !voting.contains(slot) { toAsk.insert(slot, for: peer) }
             retryAt[peer] = now + configuration.retryAfter
             return
         }
-        let founded = answer.voting.subtracting(answer.founding).union(answer.founded)
+        let founded = response.voting.subtracting(response.founding).union(response.founded)
         self.founded.formUnion(founded.intersection(slots))
-        note(answer, of: peer, about: slots, &effects)
+        note(response, of: peer, about: slots, &effects)
         for slot in slots.slots where mine.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }
     }
 
-    private mutating func note(_ answer: SealAnswer, of peer: PeerID, about slots: SlotSet, _ effects: inout [Effect]) {
-        var told = self.told[peer] ?? Told()
-        told.sealed.formUnion(slots)
-        told.since = max(told.since, answer.since)
-        told.voting.formUnion(answer.voting.intersection(slots))
-        told.founding.formUnion(answer.founding.intersection(slots))
-        told.empty.formUnion(answer.empty.intersection(slots))
-        told.note(answer.forgotten, of: slots)
-        for open in answer.lists where open.list.entered > 0 {
-            told.note(open)
+    private mutating func note(_ response: SealAnswer, of peer: PeerID, about slots: SlotSet, _ effects: inout [Effect]) {
+        var peerState = self.told[peer] ?? Told()
+        peerState.sealed.formUnion(slots)
+        peerState.since = max(peerState.since, response.since)
+        peerState.voting.formUnion(response.voting.intersection(slots))
+        peerState.founding.formUnion(response.founding.intersection(slots))
+        peerState.empty.formUnion(response.empty.intersection(slots))
+        peerState.note(response.forgotten, of: slots)
+        for open in response.lists where open.list.entered > 0 {
+            peerState.note(open)
             guard let latest = open.list.votedAt.max() else { continue }
             for slot in open.slots where slots.contains(slot) {
                 latestVotes[slot.index] = max(latestVotes[slot.index], latest)
             }
         }
-        self.told[peer] = told
+        self.told[peer] = peerState
         leastSince = self.told.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
         var changed = SlotSet()
-        for open in answer.lists {
+        for open in response.lists {
             for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
                 if lists[slot.index].lists.count < configuration.listsMax || lists[slot.index][open.list.voters] != nil {
                     listed.insert(slot)

@@ -36,9 +36,9 @@ extension VoterMachine {
             if peer == me {
                 (own, forgottenAt) = (list, self.forgottenAt[slot.index])
             } else {
-                guard let told = told[peer], told.sealed.contains(slot) else { continue }
-                own = told.named(list, slot)
-                forgottenAt = told.forgottenAt(slot)
+                guard let peerState = told[peer], peerState.sealed.contains(slot) else { continue }
+                own = peerState.named(list, slot)
+                forgottenAt = peerState.forgottenAt(slot)
             }
             guard forgottenAt <= own?.entered ?? 0 else {
                 // A peer drops the list when it discards the slot. If it still reports the list, then it discarded the slot earlier, and
@@ -76,9 +76,9 @@ extension VoterMachine {
     /// A peer that has since voted elsewhere may no longer report the lists in between, although it had their data when it voted. If the
     /// peers' last votes are inconclusive, all votes with a known time count, and the slot is also fetched from Q peers that cast them.
     func verdict(_ slot: Slot) -> Verdict {
-        let verdict = verdict(slot, byEarlierVotes: false)
-        if case .wait = verdict { return self.verdict(slot, byEarlierVotes: true) }
-        return verdict
+        let decision = verdict(slot, byEarlierVotes: false)
+        if case .wait = decision { return self.verdict(slot, byEarlierVotes: true) }
+        return decision
     }
 
     private func verdict(_ slot: Slot, byEarlierVotes: Bool) -> Verdict {
@@ -129,7 +129,9 @@ extension VoterMachine {
         // Return early if possible, because this runs for each slot of each response.
         guard leastSince < latest else { return }
         for peer in present {
-            guard let told = told[peer], told.sealed.contains(slot), told.since > 0, told.since < latest else { continue }
+            guard let peerState = told[peer], peerState.sealed.contains(slot), peerState.since > 0, peerState.since < latest else {
+                continue
+            }
             self.told.change(peer) { $0.sealed.remove(slot) }
             toAsk.insert(slot, for: peer)
         }

@@ -84,10 +84,10 @@ package struct VoterMachine: Sendable {
 
         func forgottenAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.forgotten[slot] ?? 0 }
 
-        mutating func note(_ forgotten: [SlotsSince], of slots: SlotSet) {
+        mutating func note(_ discardTimes: [SlotsSince], of slots: SlotSet) {
             for position in times.indices { times[position].slots.subtract(slots) }
             times.removeAll { $0.slots.isEmpty }
-            times.append((slots, forgotten))
+            times.append((slots, discardTimes))
         }
 
         func named(_ list: VoterList, _ slot: Slot) -> VoterList? {
@@ -138,7 +138,7 @@ package struct VoterMachine: Sendable {
         let before = voting
         switch input {
         case .placement(let placement, let present): replace(by: placement, present: present, &effects)
-        case .answered(let id, let answer): answered(id, answer, &effects)
+        case .answered(let id, let response): answered(id, response, &effects)
         case .tick:
             resetSilent(&effects)
             askAgain()
@@ -167,17 +167,17 @@ package struct VoterMachine: Sendable {
 
     func voters(_ slot: Slot) -> [PeerID] { placement.peers(of: slot, copies: scheme.copies) }
 
-    mutating func call(_ question: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) {
+    mutating func call(_ request: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) {
         lastCall += 1
         calls[lastCall] = call
-        effects.append(.call(lastCall, question, to: peer))
+        effects.append(.call(lastCall, request, to: peer))
     }
 
-    private mutating func answered(_ id: CallID, _ answer: Answer, _ effects: inout [Effect]) {
+    private mutating func answered(_ id: CallID, _ response: Answer, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
-        case .seal(let peer, let slots): sealAnswered(by: peer, asked: slots, answer, &effects)
-        case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, answer, &effects)
-        case .pull(let peer, let request): pulled(id, from: peer, request: request, answer, &effects)
+        case .seal(let peer, let slots): sealAnswered(by: peer, asked: slots, response, &effects)
+        case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, response, &effects)
+        case .pull(let peer, let request): pulled(id, from: peer, request: request, response, &effects)
         case nil: break  // The call was made under an earlier placement.
         }
     }
@@ -241,21 +241,21 @@ package struct VoterMachine: Sendable {
     /// Responds to a seal. Returns `nil` if the placements differ or the seal's lists do not fit, in which case the sender retries later.
     package mutating func answer(_ seal: Seal) -> SealAnswer? {
         guard seal.placement == placement.digest else { return nil }
-        var answer = SealAnswer(voting: voting.intersection(seal.slots))
-        if seal.isQuery { return answer }
+        var response = SealAnswer(voting: voting.intersection(seal.slots))
+        if seal.isQuery { return response }
         guard take(seal) else { return nil }
         since = max(since, seal.since)
-        answer.since = since
-        answer.founded = founded.intersection(seal.slots)
-        answer.empty = seal.slots.subtracting(held)
-        answer.founding = founding.intersection(answer.voting)
+        response.since = since
+        response.founded = founded.intersection(seal.slots)
+        response.empty = seal.slots.subtracting(held)
+        response.founding = founding.intersection(response.voting)
         var groups = ListGroups()
         for slot in seal.slots.slots {
             groups.add(lists[slot.index], slot)
-            answer.forgotten.insert(slot, since: forgottenAt[slot.index])
+            response.forgotten.insert(slot, since: forgottenAt[slot.index])
         }
-        answer.lists = groups.lists
-        return answer
+        response.lists = groups.lists
+        return response
     }
 
     /// Records the seal's lists, and that its sender may start voting soon. Returns `false` if the lists do not fit.
@@ -265,8 +265,8 @@ package struct VoterMachine: Sendable {
                 if lists[slot.index][open.list.voters] == nil, !voting.contains(slot) { return false }
             }
         }
-        let mayFound = present.count + 1 >= configuration.minimumPeers
-        if mayFound { mayBeOpen.formUnion(seal.slots.subtracting(founded)) }
+        let canBootstrap = present.count + 1 >= configuration.minimumPeers
+        if canBootstrap { mayBeOpen.formUnion(seal.slots.subtracting(founded)) }
         var changed = SlotSet()
         for open in seal.lists {
             for slot in open.slots where seal.slots.contains(slot) {

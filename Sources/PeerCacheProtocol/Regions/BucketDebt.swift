@@ -46,9 +46,9 @@ package struct BucketDebt: Sendable {
     /// Records that the region has acknowledged the buckets in flight.
     /// - Parameter lag: How far the other region's databases may lag behind.
     package mutating func told(at now: Int64, lag: Int64) {
-        guard let told = telling else { return }
+        guard let sent = telling else { return }
         telling = nil
-        tellAgain(told.new, late: now - told.since, lag: lag, at: now)
+        tellAgain(sent.new, late: now - sent.since, lag: lag, at: now)
     }
 
     /// Schedules the second invalidation of buckets that were just invalidated.

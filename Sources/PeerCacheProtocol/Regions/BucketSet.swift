@@ -14,10 +14,10 @@ package struct BucketSet: Hashable, Sendable {
     /// Decodes a set. Returns `nil` unless there are exactly ``byteCount`` bytes.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count == Self.byteCount else { return nil }
-        for place in slots.indices {
-            let part = UnsafeRawBufferPointer(rebasing: bytes[place * SlotSet.byteCount..<(place + 1) * SlotSet.byteCount])
+        for offset in slots.indices {
+            let part = UnsafeRawBufferPointer(rebasing: bytes[offset * SlotSet.byteCount..<(offset + 1) * SlotSet.byteCount])
             guard let set = SlotSet(part) else { return nil }
-            slots[place] = set
+            slots[offset] = set
         }
     }
 
@@ -40,7 +40,7 @@ package struct BucketSet: Hashable, Sendable {
     }
 
     package mutating func formUnion(_ other: BucketSet) {
-        for place in slots.indices { slots[place].formUnion(other.slots[place]) }
+        for offset in slots.indices { slots[offset].formUnion(other.slots[offset]) }
     }
 
     package func union(_ other: BucketSet) -> BucketSet {
@@ -52,14 +52,14 @@ package struct BucketSet: Hashable, Sendable {
     /// Returns the buckets that belong to the given slots.
     package func intersection(_ others: SlotSet) -> BucketSet {
         var result = self
-        for place in slots.indices { result.slots[place] = slots[place].intersection(others) }
+        for offset in slots.indices { result.slots[offset] = slots[offset].intersection(others) }
         return result
     }
 
     /// The buckets, ordered by their position within their slot.
     package var buckets: [BucketIndex] {
-        slots.enumerated().flatMap { place, set in
-            set.slots.compactMap { BucketIndex(index: $0.index * BucketIndex.perSlot + place) }
+        slots.enumerated().flatMap { offset, set in
+            set.slots.compactMap { BucketIndex(index: $0.index * BucketIndex.perSlot + offset) }
         }
     }
 }

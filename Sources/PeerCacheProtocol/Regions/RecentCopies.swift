@@ -28,14 +28,14 @@ package struct RecentCopies: Sendable {
 
     /// Returns the buckets that departed owners may have written, including those in slots that moved before the departure was noticed.
     /// Each owner's buckets are returned only once.
-    package mutating func left(where isGone: (PeerID) -> Bool) -> BucketSet {
+    package mutating func left(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
         for part in [latest.moved, before.moved] {
-            for (owner, lost) in zip(part.keys, part.values) where isGone(owner) { slots.formUnion(lost) }
+            for (owner, lost) in zip(part.keys, part.values) where hasDeparted(owner) { slots.formUnion(lost) }
         }
         if slots.isEmpty { return BucketSet() }
-        latest.moved.removeAll { owner, _ in isGone(owner) }
-        before.moved.removeAll { owner, _ in isGone(owner) }
+        latest.moved.removeAll { owner, _ in hasDeparted(owner) }
+        before.moved.removeAll { owner, _ in hasDeparted(owner) }
         return buckets.intersection(slots)
     }
 

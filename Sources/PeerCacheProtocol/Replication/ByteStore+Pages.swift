@@ -34,7 +34,9 @@ package struct PageContext {
     /// Returns the separate watermarks of caches that the source is still fetching. Voters use the shared one, which can only be too high.
     func floors(_ bucket: PageReader.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !dropsUnknown else { return [:] }
-        return bucket.gathered.reduce(into: [:]) { floors, found in if let cache = caches[found.cache] { floors[cache] = found.floor } }
+        return bucket.gathered.reduce(into: [:]) { cacheWatermarks, found in
+            if let cache = caches[found.cache] { cacheWatermarks[cache] = found.floor }
+        }
     }
 
     /// Returns the highest stamp among the bucket's entries of unknown caches.
@@ -100,31 +102,31 @@ extension ByteStore {
     package func page(
         _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
-        var page = PageBuilder()
-        guard let (slots, next) = fill(&page, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
+        var batch = PageBuilder()
+        guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
         // The caches' watermarks are read last, to cover entries that were dropped meanwhile. They do not cover omitted values.
-        let watermarks = withExpired && page.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
-        return page.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
+        let watermarks = withExpired && batch.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
+        return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
     }
 
     /// Returns the number of finished slots, and the bucket at which the next slot continues.
     private func fill(
-        _ page: inout PageBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
+        _ batch: inout PageBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
     ) -> (slots: Int, next: Int)? {
         var bucket = request.bucket
         for (position, slot) in request.slots.enumerated() {
             while bucket < BucketIndex.perSlot {
-                if page.isFull { return (position, bucket) }
+                if batch.isFull { return (position, bucket) }
                 if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
-                    var gathered: [(CacheIndex, Stamp)] = []
-                    let floor = readBucket(
-                        index, now: now, withExpired: withExpired, valueBytesMax: { page.valueBytesMax },
-                        gathered: { gathered.append(($0, $1)) }
+                    var cacheWatermarks: [(CacheIndex, Stamp)] = []
+                    let bucketWatermark = readBucket(
+                        index, now: now, withExpired: withExpired, valueBytesMax: { batch.valueBytesMax },
+                        gathered: { cacheWatermarks.append(($0, $1)) }
                     ) { id, key, info, value in
-                        if info.stamp.clock >= since { page.add(id.cache, key, value, info) { name(id.cache) } }
+                        if info.stamp.clock >= since { batch.add(id.cache, key, value, info) { name(id.cache) } }
                     }
-                    guard let floor else { return position == 0 ? nil : (position, 0) }
-                    page.end(index, floor: floor, gathered: gathered, name: name)
+                    guard let bucketWatermark else { return position == 0 ? nil : (position, 0) }
+                    batch.end(index, floor: bucketWatermark, gathered: cacheWatermarks, name: name)
                 }
                 bucket += 1
                 if request.isBucketOnly { return (1, 0) }
@@ -136,14 +138,14 @@ extension ByteStore {
 
     /// Stores another peer's entry with its original stamp, unless it is older than the local entry or the watermark.
     package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
-        guard let life = UInt64(exactly: entry.ttlMilliseconds ?? 0), life < 1 << 62 else { return .forgotten }
+        guard let ttlMilliseconds = UInt64(exactly: entry.ttlMilliseconds ?? 0), ttlMilliseconds < 1 << 62 else { return .forgotten }
         switch entry.kind {
         case .tombstone where WireAbsence.isMeant(by: entry.value):
-            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(life)), now: now)
+            return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(ttlMilliseconds)), now: now)
         case .tombstone:
             return applyTombstone(
                 id, entry.key.bytes, version: SourceVersion.read(entry.value), stamp: entry.stamp,
-                keep: Tick(milliseconds: entry.stamp.milliseconds + life), now: now)
+                keep: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds), now: now)
         case .value:
             return entry.tags.bytes.withUnsafeBytes { tags in
                 apply(
@@ -160,29 +162,29 @@ extension ByteStore {
     ///   - asked: The request. Buckets of other slots are rejected.
     ///   - isDoubtful: Whether to drop local entries that the source lacks and that are below its watermark, because they may be stale.
     package func takeIn(
-        _ page: UnsafeRawBufferPointer, asked: PullRequest, isDoubtful: Bool, _ context: PageContext
+        _ batch: UnsafeRawBufferPointer, asked: PullRequest, isDoubtful: Bool, _ context: PageContext
     ) throws(WireError) -> PageResult {
         var result = PageResult()
-        result.bytes = page.count
+        result.bytes = batch.count
         let slots = Set(asked.slots.map(\.index))  // Used only for lookups.
         var caches: [CacheIndex?]?
-        let (count, next) = try PageReader.page(page) { bucket, names in
+        let (count, next) = try PageReader.page(batch) { bucket, names in
             let known = caches ?? names.map(context.cache)
             caches = known
             guard slots.contains(bucket.index.slot), let slot = Slot(index: bucket.index.slot), context.accepts(bucket) else {
                 return result.refused += 1
             }
-            let floors = context.floors(bucket, known),
+            let cacheWatermarks = context.floors(bucket, known),
                 floor = { (cache: CacheIndex) in
-                    context.isConcerned(cache, slot) ? floors[cache] ?? bucket.floor : .zero
+                    context.isConcerned(cache, slot) ? cacheWatermarks[cache] ?? bucket.floor : .zero
                 }
-            var held: Set<HeldKey> = []
+            var sourceKeys: Set<HeldKey> = []
             let deferredBefore = result.deferred.count
             for (entry, id) in context.entries(bucket, known, slot, refused: &result.refused) {
-                if isDoubtful { held.insert(HeldKey(cache: id.cache, bytes: Array(entry.key))) }
+                if isDoubtful { sourceKeys.insert(HeldKey(cache: id.cache, bytes: Array(entry.key))) }
                 takeIn(entry, id, context, &result)
             }
-            if isDoubtful { dropOutdated(bucket.index, now: context.now, except: held, below: floor) }
+            if isDoubtful { dropOutdated(bucket.index, now: context.now, except: sourceKeys, below: floor) }
             let unknown = context.unknown(bucket, known)
             if unknown > .zero { raiseFloor(of: bucket.index, to: unknown) { _ in .zero } }
             if result.deferred.count > deferredBefore {
@@ -223,28 +225,28 @@ extension ByteStore {
     /// - Parameter ship: Receives each entry that is newer here, or that the other replica lacks and has not dropped. Its content is the
     ///   tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
     package func repair(
-        _ bucket: BucketIndex, with page: UnsafeRawBufferPointer, _ context: PageContext,
+        _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: PageContext,
         ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> PageResult {
         var result = PageResult()
-        result.bytes = page.count
-        var theirs: [HeldKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
-        var floor = Stamp.zero
-        _ = try PageReader.page(page) { found, names in
+        result.bytes = batch.count
+        var remoteEntries: [HeldKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
+        var bucketWatermark = Stamp.zero
+        _ = try PageReader.page(batch) { found, names in
             guard found.index == bucket, let slot = Slot(index: bucket.slot) else { return result.refused += 1 }
-            floor = found.floor
+            bucketWatermark = found.floor
             for (entry, id) in context.entries(found, names.map(context.cache), slot, refused: &result.refused) {
-                theirs[HeldKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
+                remoteEntries[HeldKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
                 takeIn(entry, id, context, &result)
             }
         }
         _ = readBucket(bucket, now: context.now, valueBytesMax: { .max }) { id, key, info, content in
             guard let content else { return }
-            guard let their = theirs[HeldKey(cache: id.cache, bytes: Array(key))] else {
-                return info.stamp > floor ? ship(id, key, info, content) : ()
+            guard let remote = remoteEntries[HeldKey(cache: id.cache, bytes: Array(key))] else {
+                return info.stamp > bucketWatermark ? ship(id, key, info, content) : ()
             }
             let version = sourceVersion(info.split(content).value, id.cache)
-            if version != their.version ? version > their.version : info.stamp > their.stamp { ship(id, key, info, content) }
+            if version != remote.version ? version > remote.version : info.stamp > remote.stamp { ship(id, key, info, content) }
         }
         return result
     }

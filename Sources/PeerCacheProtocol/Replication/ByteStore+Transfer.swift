@@ -28,24 +28,25 @@ extension ByteStore {
             guard let slot = Slot(index: bucket.index.slot), let mode = modes[slot] else { return }
             guard context.accepts(bucket) else { return result.refused += 1 }
             let entries = context.entries(bucket, known, slot, refused: &result.refused)
-            let floors = context.floors(bucket, known)
-            let floor = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
-                shared > .zero && context.isConcerned(cache, slot) ? floors[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
+            let cacheWatermarks = context.floors(bucket, known)
+            let watermark = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
+                shared > .zero && context.isConcerned(cache, slot)
+                    ? cacheWatermarks[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
             }
             guard mode.isReplacement else {
                 merge(entries, mode, isReloadable, context, &result)
-                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, floor: floor, context) }
+                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, floor: watermark, context) }
                 return
             }
 
             let isInvalidated = entries.map { mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
-            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, floor: floor, mode, isReloadable, context)
+            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, floor: watermark, mode, isReloadable, context)
             let deferredBefore = result.deferred.count
             for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
                 // A later step of the takeover may offer the same entry.
                 if isInvalidated { raiseFloor(for: id, to: entry.stamp) } else { takeIn(entry, id, context, &result) }
             }
-            let last = PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: floor, tombstones: tombstones)
+            let last = PageResult.Floor(bucket: bucket.index, stamp: bucket.floor, gathered: watermark, tombstones: tombstones)
             if result.deferred.count > deferredBefore { result.floors.append(last) } else { raiseFloor(last) }
         }
 
@@ -104,10 +105,10 @@ extension ByteStore {
     private func dropInvalidated(
         in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], floor: (CacheIndex) -> Stamp, _ context: PageContext
     ) {
-        let theirs = Set(
+        let sourceEntries = Set(
             entries.lazy.filter { self.isVersioned($0.id.cache) }.map { HeldKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
-        for local in localEntries(of: bucket, context) where isVersioned(local.id.cache) && !local.isRemoval && !theirs.contains(local.key)
-        {
+        for local in localEntries(of: bucket, context)
+        where isVersioned(local.id.cache) && !local.isRemoval && !sourceEntries.contains(local.key) {
             local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: floor(local.id.cache)) }
         }
     }
@@ -139,12 +140,12 @@ extension ByteStore {
     ) -> [LocalEntry] {
         let local = localEntries(of: bucket, context)
         guard let slot = Slot(index: bucket.slot), !local.isEmpty else { return [] }
-        var theirs: [HeldKey: Stamp] = [:]  // Used only for lookups.
-        for (entry, id) in entries { theirs[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
+        var sourceEntries: [HeldKey: Stamp] = [:]  // Used only for lookups.
+        for (entry, id) in entries { sourceEntries[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
 
         var tombstones: [LocalEntry] = []
-        for entry in local where context.isConcerned(entry.id.cache, slot) && theirs[entry.key] != entry.stamp {
-            let cache = entry.id.cache, isListed = theirs[entry.key] != nil
+        for entry in local where context.isConcerned(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
+            let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
             // If the source lacks the key, its watermark shows whether it may have dropped a newer version.
             let isPossiblyCurrent = isListed || entry.stamp > floor(cache)
             // Other tombstones stay, so that another group's removals carry over. A watermark cannot replace a source version.
@@ -152,13 +153,13 @@ extension ByteStore {
                 if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
                 continue
             }
-            let isKept =
+            let shouldKeep =
                 switch mode {
                 case .replace(let since): entry.stamp.clock >= since && isPossiblyCurrent
                 case .replaceDiverged(let since): entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache))
                 case .merge, .mergeDiverged, .mergeRemovals: true
                 }
-            if !isKept {
+            if !shouldKeep {
                 discard(entry)
             } else if mode.isDiverged, isListed, !isVersioned(cache) {
                 entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, context) }
@@ -168,9 +169,9 @@ extension ByteStore {
     }
 
     /// Applies the source's watermark to a bucket whose entries have all arrived.
-    package func raiseFloor(_ floor: PageResult.Floor) {
-        raiseFloor(of: floor.bucket, to: floor.stamp, gathered: floor.gathered)
-        floor.tombstones.forEach(discard)
+    package func raiseFloor(_ watermark: PageResult.Floor) {
+        raiseFloor(of: watermark.bucket, to: watermark.stamp, gathered: watermark.gathered)
+        watermark.tombstones.forEach(discard)
     }
 
     private func discard(_ entry: LocalEntry) { entry.key.bytes.withUnsafeBytes { discard(entry.id, $0, stamp: entry.stamp) } }

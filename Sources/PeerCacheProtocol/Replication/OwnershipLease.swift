@@ -151,7 +151,7 @@ package struct OwnershipLease: Sendable {
 
     private mutating func followView(now: Int64) {
         guard let view else { return }
-        let isHeld = status != .lapsed, me = me
+        let hasLease = status != .lapsed, me = me
         // A new voter has had no time to respond, so it inherits the current lease. A starting peer has no data to protect.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
@@ -160,10 +160,10 @@ package struct OwnershipLease: Sendable {
         }
         members.removeAll { peer, voter in
             guard peer != me else { return false }
-            return voter.lostAt == nil ? view.member(peer)?.status.isPlaced != true : isHeld
+            return voter.lostAt == nil ? view.member(peer)?.status.isPlaced != true : hasLease
         }
         // Newcomers must not turn the smaller side of a partition into a majority.
-        guard isHeld || generation == 0 else { return }
+        guard hasLease || generation == 0 else { return }
         for member in view.placed where !members.contains(member.id) { members[member.id] = Voter(renewedAt: inherited) }
     }
 

@@ -20,35 +20,35 @@ package struct ClaimAnswer: Hashable, Sendable {
 
 /// Translates between reports and the responses of a5176cb, so that both versions can share a cluster during a rolling deploy.
 extension ReplicaMachine {
-    func legacyReport(from answer: ClaimAnswer, of slots: SlotSet, by peer: PeerID) -> SlotReport {
+    func legacyReport(from response: ClaimAnswer, of slots: SlotSet, by peer: PeerID) -> SlotReport {
         // The peer has no origin, but its group is at least as old as the peer itself.
         SlotReport(origin: startTime(of: peer) ?? 0, slots: slots) { slot in
-            let isComplete = answer.complete.contains(slot), isPartial = answer.partial.contains(slot)
+            let isComplete = response.complete.contains(slot), isPartial = response.partial.contains(slot)
             guard isComplete || isPartial else { return nil }
-            var copy = SlotCopy(term: answer.owned[slot], rank: isPartial ? 1 : 0, isComplete: isComplete)
+            var copy = SlotCopy(term: response.owned[slot], rank: isPartial ? 1 : 0, isComplete: isComplete)
             copy.isLastOwner = !isPartial && copy.term > 0
             copy.isServing = copy.isLastOwner
             return copy
         }
     }
 
-    func legacyAnswer(with report: SlotReport, of slots: SlotSet, to asker: PeerID) -> ClaimAnswer {
-        var answer = ClaimAnswer(report: report)
-        let askerIndex = placement.index(of: asker)
+    func legacyAnswer(with report: SlotReport, of slots: SlotSet, to requester: PeerID) -> ClaimAnswer {
+        var response = ClaimAnswer(report: report)
+        let requesterIndex = placement.index(of: requester)
         for slot in slots.slots {
             guard let copy = report[slot], !copy.isStale else { continue }
-            if copy.isComplete { answer.complete.insert(slot) }
-            if copy.isComplete ? lacksCaches(of: slot, neededBy: askerIndex) : !copy.isEmpty { answer.partial.insert(slot) }
-            if copy.isLastOwner { answer.owned.insert(slot, since: copy.term) }
+            if copy.isComplete { response.complete.insert(slot) }
+            if copy.isComplete ? lacksCaches(of: slot, neededBy: requesterIndex) : !copy.isEmpty { response.partial.insert(slot) }
+            if copy.isLastOwner { response.owned.insert(slot, since: copy.term) }
         }
-        return answer
+        return response
     }
 
     /// Whether a member may fetch a transfer batch of the slot. A replica running a5176cb may copy from the previous owner, which releases
     /// some caches as soon as the new owner serves. That request is rejected, because the batch would wrongly look complete.
-    func canSendPage(of slot: Slot, to asker: PeerID) -> Bool {
+    func canSendPage(of slot: Slot, to requester: PeerID) -> Bool {
         guard states[slot].copy != nil else { return false }
-        return placement.owner(of: slot) == asker || !lacksCaches(of: slot, neededBy: placement.index(of: asker))
+        return placement.owner(of: slot) == requester || !lacksCaches(of: slot, neededBy: placement.index(of: requester))
     }
 
     private func lacksCaches(of slot: Slot, neededBy member: Int?) -> Bool {

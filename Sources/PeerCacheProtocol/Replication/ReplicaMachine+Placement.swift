@@ -5,8 +5,8 @@ extension ReplicaMachine {
     mutating func move(to next: Placement, present nextPresent: [PeerID], copies nextCopies: [Int], _ effects: inout [Effect]) {
         let before = placement, copiesBefore = copies, presentBefore = Set(present)  // The set is used only for lookups.
         (placement, present, copies) = (next, nextPresent, nextCopies.sorted())
-        let appeared = present.filter { !presentBefore.contains($0) }, isPresent = Set(present).contains
-        newMembers = newMembers.filter(isPresent) + appeared
+        let joined = present.filter { !presentBefore.contains($0) }, isPresent = Set(present).contains
+        newMembers = newMembers.filter(isPresent) + joined
         previousOwners = previousOwners.filter(isPresent)
         missed.removeAll { peer, _ in !isPresent(peer) }
         unchecked.removeAll { peer, _ in !isPresent(peer) }
@@ -45,7 +45,7 @@ extension ReplicaMachine {
         awaitOwner(of: replicated, &effects)
 
         // A member that is older than this group may belong to an established one, which would have better copies of every slot.
-        let isMergingWithOlderGroup = appeared.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
+        let isMergingWithOlderGroup = joined.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
         if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
     }
 

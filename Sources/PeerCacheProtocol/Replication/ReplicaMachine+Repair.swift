@@ -29,11 +29,11 @@ extension ReplicaMachine {
         repairAt = now + configuration.repairEvery
         guard max(maxCopies, voters) > 1, !present.isEmpty else { return }
         lookAgain(&effects)
-        var wanted = takeUnchecked()
+        var slotsByPeer = takeUnchecked()
         for slot in nextSlots() {
-            for peer in partners(of: slot) where present.contains(peer) { wanted.insert(slot, for: peer) }
+            for peer in partners(of: slot) where present.contains(peer) { slotsByPeer.insert(slot, for: peer) }
         }
-        for (peer, slots) in zip(wanted.keys, wanted.values) {
+        for (peer, slots) in zip(slotsByPeer.keys, slotsByPeer.values) {
             let all = slots.slots
             for start in stride(from: 0, to: all.count, by: PullRequest.slotsMax) {
                 let buckets = all[start..<min(all.count, start + PullRequest.slotsMax)].flatMap { BucketIndex.all(of: $0) }
@@ -47,15 +47,15 @@ extension ReplicaMachine {
 
     /// Dequeues the scheduled comparisons for this round, skipping slots that the two peers no longer share.
     private mutating func takeUnchecked() -> SortedMap<PeerID, SlotSet> {
-        var wanted = SortedMap<PeerID, SlotSet>()
+        var slotsByPeer = SortedMap<PeerID, SlotSet>()
         for peer in unchecked.keys {
             guard var slots = unchecked[peer] else { continue }
             let part = SlotSet(slots.slots.prefix(Self.comparesMax))
             slots.subtract(part)
             unchecked[peer] = slots.isEmpty ? nil : slots
-            wanted[peer] = SlotSet(part.slots.filter { isHolder(peer, $0) })
+            slotsByPeer[peer] = SlotSet(part.slots.filter { isHolder(peer, $0) })
         }
-        return wanted
+        return slotsByPeer
     }
 
     private func isHolder(_ peer: PeerID, _ slot: Slot) -> Bool {
@@ -67,9 +67,9 @@ extension ReplicaMachine {
     /// Returns the peers to compare a slot with. The driver skips strict caches if this peer is not voting on the slot yet.
     private func partners(of slot: Slot) -> [PeerID] {
         let list = placement.peers(of: slot, copies: voters)
-        let behind = list.firstIndex(of: me).map { Array(list[($0 + 1)...]) } ?? []
-        guard states[slot].phase == .owner else { return behind }
-        return behind + placement.peers(of: slot, copies: maxCopies).filter { $0 != me }
+        let laterVoters = list.firstIndex(of: me).map { Array(list[($0 + 1)...]) } ?? []
+        guard states[slot].phase == .owner else { return laterVoters }
+        return laterVoters + placement.peers(of: slot, copies: maxCopies).filter { $0 != me }
     }
 
     /// Returns the slots for this round of the periodic comparison, which covers every slot once per cycle.
@@ -80,13 +80,13 @@ extension ReplicaMachine {
         return (0..<steps).compactMap { Slot(index: (repairHand + $0) % Slot.count) }
     }
 
-    mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ answer: Answer) {
-        guard case .differ(let found) = answer else {
+    mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isSecond: Bool, _ response: Answer) {
+        guard case .differ(let found) = response else {
             // The call failed, so retry it later.
             return check(buckets, at: peer)
         }
-        let asked = Set(buckets)  // Used only for lookups.
-        for bucket in found where asked.contains(bucket) {
+        let requested = Set(buckets)  // Used only for lookups.
+        for bucket in found where requested.contains(bucket) {
             guard suspects.count < configuration.suspectsMax else {
                 check([bucket], at: peer)
                 continue
@@ -97,8 +97,8 @@ extension ReplicaMachine {
 
     private mutating func lookAgain(_ effects: inout [Effect]) {
         var due = SortedMap<PeerID, [BucketIndex]>()
-        for suspect in suspects where !suspect.isCertain && suspect.dueAt <= now {
-            due.change(suspect.peer, default: []) { $0.append(suspect.bucket) }
+        for difference in suspects where !difference.isCertain && difference.dueAt <= now {
+            due.change(difference.peer, default: []) { $0.append(difference.bucket) }
         }
         let time = now
         suspects.removeAll { !$0.isCertain && $0.dueAt <= time }
@@ -112,10 +112,10 @@ extension ReplicaMachine {
 
     private mutating func repairCertain(_ effects: inout [Effect]) {
         while repairsRunning < configuration.repairsMax, allowance > 0, let position = suspects.firstIndex(where: \.isCertain) {
-            let suspect = suspects.remove(at: position)
-            guard present.contains(suspect.peer) else { continue }
+            let difference = suspects.remove(at: position)
+            guard present.contains(difference.peer) else { continue }
             repairsRunning += 1
-            ask(.repair(suspect.bucket), of: suspect.peer, as: .repair(suspect.peer, suspect.bucket), &effects)
+            ask(.repair(difference.bucket), of: difference.peer, as: .repair(difference.peer, difference.bucket), &effects)
         }
     }
 }

@@ -72,15 +72,15 @@ extension ReplicaMachine {
         for slot in slots.slots where states[slot].call == id {
             if states[slot].awaitedRank > 0 {
                 if report[slot]?.isCatchingUp != true { poll(rank: states[slot].awaitedRank - 1, about: slot) }
-            } else if let theirs = report[slot], theirs.isServing, !awaitReplicas(of: slot, &effects) {
-                follow(theirs, of: member, in: slot, isEmpty: isEmpty, &effects)
+            } else if let remote = report[slot], remote.isServing, !awaitReplicas(of: slot, &effects) {
+                follow(remote, of: member, in: slot, isEmpty: isEmpty, &effects)
             }
         }
     }
 
     /// Once the owner serves the slot, discards the entries that this peer no longer replicates and copies those that it lacks.
     private mutating func follow(
-        _ theirs: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
+        _ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
     ) {
         let rank = states[slot].rank
         guard var own = states[slot].copy, rank < maxCopies else {
@@ -92,10 +92,10 @@ extension ReplicaMachine {
         (own.rank, own.isLastOwner) = (max(own.rank, rank), false)
         states[slot].copy = own
 
-        var plan = TransferPlan(result: SlotCopy(origin: theirs.origin, term: theirs.term, rank: rank, isComplete: true))
-        plan.result.previousTerm = theirs.previousTerm
-        let isInSync = !states[slot].needsTransfer && own.term != 0 && (own.term == theirs.term || own.term == theirs.previousTerm)
-        if !isInSync, !(theirs.isEmpty && isEmpty(slot)) {
+        var plan = TransferPlan(result: SlotCopy(origin: remote.origin, term: remote.term, rank: rank, isComplete: true))
+        plan.result.previousTerm = remote.previousTerm
+        let isInSync = !states[slot].needsTransfer && own.term != 0 && (own.term == remote.term || own.term == remote.previousTerm)
+        if !isInSync, !(remote.isEmpty && isEmpty(slot)) {
             states[slot].needsTransfer = true
             enter(.copying, slot, &effects)
             plan.steps = [TransferPlan.Step(owner, .replace(keepingSince: now.hlc))]
@@ -139,7 +139,7 @@ extension ReplicaMachine {
     /// copy stale would make this peer's older copy the base of the next takeover.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
-        if let theirs = takeover?.reports[peer]?[slot] { return theirs.origin != own.origin || theirs.term > own.term }
+        if let remote = takeover?.reports[peer]?[slot] { return remote.origin != own.origin || remote.term > own.term }
         return states[slot].needsTransfer || states[slot].phase == .takingOver || newMembers.contains(peer)
     }
 

@@ -41,10 +41,10 @@ extension ReplicaMachine {
 
     /// Returns the part of another member's request that this peer can send, or `nil` if the placements differ, because this peer may
     /// then release the slots at any time. Peers of commit a5176cb send zero for the placement.
-    package func sendablePart(of request: PullRequest, to asker: PeerID, placement digest: UInt64) -> PullRequest? {
+    package func sendablePart(of request: PullRequest, to requester: PeerID, placement digest: UInt64) -> PullRequest? {
         guard digest == 0 || digest == placement.digest else { return nil }
         var part = request
-        part.slots = Array(request.slots.prefix { canSendPage(of: $0, to: asker) })
+        part.slots = Array(request.slots.prefix { canSendPage(of: $0, to: requester) })
         return part
     }
 
@@ -89,8 +89,8 @@ extension ReplicaMachine {
             since = min(since, mode.oldestNeeded)
             if mode.isReplacement { effects.append(.store(slot, .beginReplacement)) }
         }
-        let question = Question.pull(request, since: since, placement: placement.digest)
-        let id = ask(question, of: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
+        let message = Question.pull(request, since: since, placement: placement.digest)
+        let id = ask(message, of: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
         for slot in slots { states[slot].call = id }
         sources.change(peer) { source in
             for slot in slots { source.remove(slot) }
@@ -99,14 +99,14 @@ extension ReplicaMachine {
     }
 
     mutating func pulled(
-        _ id: CallID, from peer: PeerID, _ request: PullRequest, isUrgent: Bool, _ answer: Answer, _ effects: inout [Effect]
+        _ id: CallID, from peer: PeerID, _ request: PullRequest, isUrgent: Bool, _ response: Answer, _ effects: inout [Effect]
     ) {
         var (finished, nextBucket, delay) = (0, request.bucket, configuration.retryAfter)
-        if case .pulled(let count, let next, let bytes) = answer {
+        if case .pulled(let count, let next, let bytes) = response {
             if !isUrgent { allowance -= bytes }
             let madeProgress = count <= request.slots.count && (count > 0 || next > request.bucket)
             if madeProgress { (finished, nextBucket, delay) = (count, next, .zero) }
-        } else if case .disagrees = answer {
+        } else if case .disagrees = response {
             effects.append(.synchronize(peer))
             delay = configuration.disagreementRetry
         }
@@ -118,7 +118,7 @@ extension ReplicaMachine {
         }
 
         let current = request.slots.filter { states[$0].call == id }
-        if case .notHeld = answer { return sourceLostCopy(of: current, &effects) }
+        if case .notHeld = response { return sourceLostCopy(of: current, &effects) }
         for (position, slot) in request.slots.enumerated() where states[slot].call == id {
             guard var plan = states[slot].plan else { continue }
             if position < finished { plan.steps.removeFirst() }

@@ -85,7 +85,7 @@ package struct ReplicaMachine: Sendable {
             self.voters = voters
             move(to: placement, present: present, copies: copies, &effects)
         case .authority(let status): authorityChanged(to: status, &effects)
-        case .answered(let id, let answer): answered(id, answer, isEmpty: isEmpty, &effects)
+        case .answered(let id, let response): answered(id, response, isEmpty: isEmpty, &effects)
         case .resumed: markDormant(&effects)
         case .returned:
             retakeOwnedSlots(&effects)
@@ -104,11 +104,11 @@ package struct ReplicaMachine: Sendable {
     /// Answers another member's report request. The driver calls this only if both have the same placement, which fences this peer: it
     /// has already stopped serving the slots that the placement gives to others.
     package mutating func answer(
-        to slots: SlotSet, of asker: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
+        to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ClaimAnswer {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
         // A new member discards its copies when it learns that their owner is serving, so it has to report them first.
-        let hasReported = !newMembers.contains(asker)
+        let hasReported = !newMembers.contains(requester)
         let report = SlotReport(origin: authority == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
             // Replicas poll during a takeover and ignore the copy until it is served, so skip the store lookup in that phase.
@@ -119,9 +119,9 @@ package struct ReplicaMachine: Sendable {
             return copy
         }
         // An owner asks for reports when it is about to start a new term.
-        let askerIndex = placement.index(of: asker)
-        awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: askerIndex, in: $0) == 0 }, &effects)
-        return legacyAnswer(with: report, of: slots, to: asker)
+        let requesterIndex = placement.index(of: requester)
+        awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: requesterIndex, in: $0) == 0 }, &effects)
+        return legacyAnswer(with: report, of: slots, to: requester)
     }
 
     // MARK: Slot states
@@ -188,34 +188,34 @@ package struct ReplicaMachine: Sendable {
         case missed(PeerID, SlotSet)
     }
 
-    @discardableResult mutating func ask(_ question: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
+    @discardableResult mutating func ask(_ request: Question, of peer: PeerID, as call: Call, _ effects: inout [Effect]) -> CallID {
         lastCall += 1
         calls[lastCall] = call
-        effects.append(.call(lastCall, question, to: peer))
+        effects.append(.call(lastCall, request, to: peer))
         return lastCall
     }
 
-    private mutating func answered(_ id: CallID, _ answer: Answer, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
+    private mutating func answered(_ id: CallID, _ response: Answer, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
         case .takeoverReport(let peer, let slots):
-            memberReported(id, by: peer, report(in: answer, of: slots, by: peer, &effects), about: slots, &effects)
+            memberReported(id, by: peer, report(in: response, of: slots, by: peer, &effects), about: slots, &effects)
         case .ownerReport(let peer, let slots):
-            ownerReported(id, by: peer, report(in: answer, of: slots, by: peer, &effects), about: slots, isEmpty: isEmpty, &effects)
-        case .pull(let peer, let request, let isUrgent): pulled(id, from: peer, request, isUrgent: isUrgent, answer, &effects)
-        case .compare(let peer, let buckets, let isSecond): compared(buckets, with: peer, isSecond: isSecond, answer)
+            ownerReported(id, by: peer, report(in: response, of: slots, by: peer, &effects), about: slots, isEmpty: isEmpty, &effects)
+        case .pull(let peer, let request, let isUrgent): pulled(id, from: peer, request, isUrgent: isUrgent, response, &effects)
+        case .compare(let peer, let buckets, let isSecond): compared(buckets, with: peer, isSecond: isSecond, response)
         case .repair(let peer, let bucket):
             repairsRunning -= 1
-            if case .repaired(let bytes) = answer { allowance -= bytes } else { check([bucket], at: peer) }
+            if case .repaired(let bytes) = response { allowance -= bytes } else { check([bucket], at: peer) }
         case .missed(let peer, let slots):
-            if case .reported = answer { return }
+            if case .reported = response { return }
             for slot in slots.slots { markDirty(slot, at: peer) }
         case nil: break
         }
     }
 
-    private func report(in answer: Answer, of slots: SlotSet, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
-        if case .disagrees = answer { effects.append(.synchronize(peer)) }
-        guard case .reported(let answer) = answer else { return nil }
-        return answer.report ?? legacyReport(from: answer, of: slots, by: peer)
+    private func report(in response: Answer, of slots: SlotSet, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
+        if case .disagrees = response { effects.append(.synchronize(peer)) }
+        guard case .reported(let response) = response else { return nil }
+        return response.report ?? legacyReport(from: response, of: slots, by: peer)
     }
 }

@@ -48,14 +48,16 @@ package struct SlotExchange {
         caches.map { (cache: $0.name, floor: store.cacheFloor($0.index)) }.filter { $0.floor > .zero }
     }
 
-    package func encode(_ answer: ClaimAnswer) -> [UInt8] { PageWriter.claimAnswer(answer, floors: clearedCaches, tags: store.tagRemovals) }
+    package func encode(_ response: ClaimAnswer) -> [UInt8] {
+        PageWriter.claimAnswer(response, floors: clearedCaches, tags: store.tagRemovals)
+    }
 
     /// - Parameter clear: A closure that is called for each cache that the other peer has cleared.
     package func readReport(_ bytes: UnsafeRawBufferPointer, clear: (UnsafeRawBufferPointer, Stamp) -> Void) -> ReplicaMachine.Answer {
-        guard let answer = try? PageReader.claimAnswer(bytes, floor: clear, tags: takeLegacyTagRemovals),
-            accepts(Stamp(clock: answer.report?.latestClock ?? 0, origin: 0))
+        guard let response = try? PageReader.claimAnswer(bytes, floor: clear, tags: takeLegacyTagRemovals),
+            accepts(Stamp(clock: response.report?.latestClock ?? 0, origin: 0))
         else { return .none }
-        return .reported(answer)
+        return .reported(response)
     }
 
     package func takeLegacyTagRemovals(_ removals: [TagRemoval]) {
@@ -70,13 +72,13 @@ package struct SlotExchange {
     }
 
     /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed.
-    package func apply(_ page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode]) -> PageResult? {
-        try? store.apply(page: page, asked: asked, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
+    package func apply(_ batch: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode]) -> PageResult? {
+        try? store.apply(page: batch, asked: asked, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
     }
 
     /// Applies a batch to the strict caches of one scheme. Returns `nil` if it is malformed.
-    package func apply(_ page: UnsafeRawBufferPointer, asked: PullRequest, scheme: QuorumScheme) -> PageResult? {
-        try? store.takeIn(page, asked: asked, isDoubtful: true, context(scheme))
+    package func apply(_ batch: UnsafeRawBufferPointer, asked: PullRequest, scheme: QuorumScheme) -> PageResult? {
+        try? store.takeIn(batch, asked: asked, isDoubtful: true, context(scheme))
     }
 
     /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its scheme.
@@ -109,11 +111,11 @@ package struct SlotExchange {
     /// Takes the newer entries from another peer's batch of one bucket. Returns `nil` if the batch is malformed.
     /// - Parameter ship: A closure that is called, under the store's lock, with each entry that the other peer should have but lacks.
     package func repair(
-        _ bucket: BucketIndex, with page: UnsafeRawBufferPointer, of other: PeerID,
+        _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, of other: PeerID,
         ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) -> PageResult? {
         let otherIndex = placement.index(of: other)
-        return try? store.repair(bucket, with: page, context(nil, isRepair: true)) { id, key, info, value in
+        return try? store.repair(bucket, with: batch, context(nil, isRepair: true)) { id, key, info, value in
             if holds(otherIndex, id.cache, id.slot) { ship(id, key, info, value) }
         }
     }

@@ -123,7 +123,7 @@ extension Placement {
     package func slotCounts(rank: Int) -> [Int] {
         var counts = [Int](repeating: 0, count: members.count)
         guard rank >= 0, rank < ranks else { return counts }
-        for seat in stride(from: rank, to: table.count, by: ranks) { counts[Int(table[seat])] += 1 }
+        for position in stride(from: rank, to: table.count, by: ranks) { counts[Int(table[position])] += 1 }
         return counts
     }
 }

@@ -100,7 +100,7 @@ struct PlacementBuilder: ~Copyable {
             }
         }
         table = ContiguousArray(unsafeUninitializedCapacity: seats.count) { table, count in
-            for seat in 0..<seats.count { table.initializeElement(at: seat, to: peers[Int(seats[seat])].member) }
+            for position in 0..<seats.count { table.initializeElement(at: position, to: peers[Int(seats[position])].member) }
             count = seats.count
         }
     }
@@ -119,9 +119,9 @@ struct PlacementBuilder: ~Copyable {
         // If there are more zones than lower ranks, an unused zone remains, and the peer must be in one.
         let needsNewZone = rank < zoneCount
         let start = slot * ranks
-        for seat in start..<start + rank {
-            let holder = Int(seats[seat])
-            if holder == peer || (needsNewZone && peers[holder].zone == peers[peer].zone) { return false }
+        for position in start..<start + rank {
+            let replica = Int(seats[position])
+            if replica == peer || (needsNewZone && peers[replica].zone == peers[peer].zone) { return false }
         }
         return true
     }
@@ -153,9 +153,9 @@ struct PlacementBuilder: ~Copyable {
     private func openFits(_ slot: Int, _ rank: Int) -> Bool {
         var left = open
         let start = slot * ranks
-        for seat in start..<start + rank {
-            let holder = Int(seats[seat])
-            left -= rank < zoneCount ? openInZone[peers[holder].zone] : (hasRoom(holder) ? 1 : 0)
+        for position in start..<start + rank {
+            let replica = Int(seats[position])
+            left -= rank < zoneCount ? openInZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
         }
         return left > 0
     }

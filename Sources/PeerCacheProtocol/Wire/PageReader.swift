@@ -49,8 +49,8 @@ package enum PageReader {
                 for entry in WireDecoder.elements(raw.entries, raw.n_entries) {
                     bucket.entries.append(try Self.entry(entry, caches: names.count))
                 }
-                for floor in WireDecoder.elements(raw.gathered, raw.n_gathered) {
-                    let entry = try Self.entry(floor, caches: names.count)
+                for rawWatermark in WireDecoder.elements(raw.gathered, raw.n_gathered) {
+                    let entry = try Self.entry(rawWatermark, caches: names.count)
                     bucket.gathered.append((entry.cache, entry.stamp))
                 }
                 body(bucket, names)

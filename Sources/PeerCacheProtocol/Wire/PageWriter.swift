@@ -20,14 +20,14 @@ package enum PageWriter {
         }
     }
 
-    package static func claimAnswer(_ answer: ClaimAnswer, floors: [(cache: [UInt8], floor: Stamp)], tags: [TagRemoval] = []) -> [UInt8] {
+    package static func claimAnswer(_ response: ClaimAnswer, floors: [(cache: [UInt8], floor: Stamp)], tags: [TagRemoval] = []) -> [UInt8] {
         packed(peercache__claim_answer__init) { message, arena in
-            message.complete = arena.data(answer.complete.bytes)
-            message.partial = arena.data(answer.partial.bytes)
-            (message.n_owned, message.owned) = arena.messages(ownerships(answer.owned, arena))
+            message.complete = arena.data(response.complete.bytes)
+            message.partial = arena.data(response.partial.bytes)
+            (message.n_owned, message.owned) = arena.messages(ownerships(response.owned, arena))
             (message.n_floors, message.floors) = arena.messages(cacheFloors(floors, arena))
             message.tag_removals = arena.data(bytes(tags))
-            message.report = arena.data(answer.report?.bytes ?? [])
+            message.report = arena.data(response.report?.bytes ?? [])
         }
     }
 
@@ -49,10 +49,10 @@ package enum PageWriter {
         }
     }
 
-    static func cacheFloors(_ floors: [(cache: [UInt8], floor: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
-        floors.map { cache, floor in
+    static func cacheFloors(_ watermarks: [(cache: [UInt8], floor: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
+        watermarks.map { cache, watermark in
             var message = empty(peercache__cache_floor__init)
-            (message.cache, message.clock, message.origin) = (arena.data(cache), floor.clock, floor.origin)
+            (message.cache, message.clock, message.origin) = (arena.data(cache), watermark.clock, watermark.origin)
             return message
         }
     }

@@ -8,13 +8,13 @@ extension WireEncoder {
     package static func gossip(_ gossip: GossipMessage, append: Append) {
         var message = empty(peercache__gossip__init)
         switch gossip {
-        case .ping(let sequence, let placement, let claims): pack(&message, 3, sequence, placement, claims, append)
-        case .ack(let sequence, let placement, let claims): pack(&message, 4, sequence, placement, claims, append)
-        case .nack(let sequence, let claims): pack(&message, 5, sequence, 0, claims, append)
-        case .relay(let sequence, let target, let claims):
+        case .ping(let sequence, let placement, let updates): pack(&message, 3, sequence, placement, updates, append)
+        case .ack(let sequence, let placement, let updates): pack(&message, 4, sequence, placement, updates, append)
+        case .nack(let sequence, let updates): pack(&message, 5, sequence, 0, updates, append)
+        case .relay(let sequence, let target, let updates):
             (message.id_high, message.id_low) = (target.high, target.low)
-            pack(&message, 6, sequence, 0, claims, append)
-        case .claims(let placement, let claims): pack(&message, 7, 0, placement, claims, append)
+            pack(&message, 6, sequence, 0, updates, append)
+        case .claims(let placement, let updates): pack(&message, 7, 0, placement, updates, append)
         case .accusation(let accusation):
             message.kind = 8
             (message.id_high, message.id_low) = (accusation.subject.high, accusation.subject.low)
@@ -45,12 +45,12 @@ extension WireEncoder {
     }
 
     private static func pack(
-        _ message: inout Peercache__Gossip, _ kind: UInt32, _ sequence: UInt64, _ placement: UInt64, _ claims: [MemberClaim],
+        _ message: inout Peercache__Gossip, _ kind: UInt32, _ sequence: UInt64, _ placement: UInt64, _ updates: [MemberClaim],
         _ append: Append
     ) {
         (message.kind, message.sequence, message.digest) = (kind, sequence, placement)
-        if claims.isEmpty { return pack(&message, field: 5, append) }
-        pack(&message, members: claims, append)
+        if updates.isEmpty { return pack(&message, field: 5, append) }
+        pack(&message, members: updates, append)
     }
 
     private static func pack(_ message: inout Peercache__Gossip, _ summary: TableSummary, _ append: Append) {

@@ -107,21 +107,21 @@ package struct WireItems: Sequence, IteratorProtocol {
         guard let head: UInt64 = number(), let kind = Kind(rawValue: UInt16(truncatingIfNeeded: head >> 16)) else { return nil }
         let index = Int(head & 0xFFFF), count = Int(head >> 32)
         if kind == .absent || kind == .unloaded { return WireItem(index: index, value: nil, life: nil, isUnloaded: kind == .unloaded) }
-        var life: WireItem.Life?
+        var metadata: WireItem.Life?
         if kind == .valueWithLife || kind == .valueWithTags {
             guard let ttl: UInt64 = number(), let clock: UInt64 = number(), let origin: UInt32 = number() else { return nil }
-            life = .init(stamp: Stamp(clock: clock, origin: origin), ttlMilliseconds: WireDecoder.ttl(ttl))
+            metadata = .init(stamp: Stamp(clock: clock, origin: origin), ttlMilliseconds: WireDecoder.ttl(ttl))
         }
         if kind == .valueWithTags {
             guard let length: UInt16 = number(), Int(length) <= bytes.count - position,
                 let tags = ValueTags(UnsafeRawBufferPointer(rebasing: bytes[position..<position + Int(length)]))
             else { return nil }
             position += Int(length)
-            life?.tags = tags
+            metadata?.tags = tags
         }
         guard count <= bytes.count - position else { return nil }
         defer { position += count }
-        return WireItem(index: index, value: position..<position + count, life: life)
+        return WireItem(index: index, value: position..<position + count, life: metadata)
     }
 
     private mutating func number<Number: FixedWidthInteger>() -> Number? {
@@ -139,15 +139,15 @@ package struct WireItems: Sequence, IteratorProtocol {
     /// Appends the item for a miss in a cache that has no loader.
     package static func append(unloaded index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .unloaded, 0)) }
 
-    package static func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ life: WireItem.Life?, to bytes: inout [UInt8]) {
-        bytes.append(littleEndian: head(index, life.map { $0.tags.isEmpty ? .valueWithLife : .valueWithTags } ?? .value, value.count))
-        if let life {
-            bytes.append(littleEndian: WireEncoder.encoded(life.ttlMilliseconds))
-            bytes.append(littleEndian: life.stamp.clock)
-            bytes.append(littleEndian: life.stamp.origin)
-            if !life.tags.isEmpty {
-                bytes.append(littleEndian: UInt16(truncatingIfNeeded: life.tags.bytes.count))
-                bytes += life.tags.bytes
+    package static func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.Life?, to bytes: inout [UInt8]) {
+        bytes.append(littleEndian: head(index, metadata.map { $0.tags.isEmpty ? .valueWithLife : .valueWithTags } ?? .value, value.count))
+        if let metadata {
+            bytes.append(littleEndian: WireEncoder.encoded(metadata.ttlMilliseconds))
+            bytes.append(littleEndian: metadata.stamp.clock)
+            bytes.append(littleEndian: metadata.stamp.origin)
+            if !metadata.tags.isEmpty {
+                bytes.append(littleEndian: UInt16(truncatingIfNeeded: metadata.tags.bytes.count))
+                bytes += metadata.tags.bytes
             }
         }
         bytes.append(contentsOf: value)

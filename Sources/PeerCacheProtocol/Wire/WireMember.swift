@@ -5,16 +5,16 @@ internal import PeerCacheMembership
 
 extension Peercache__Member {
     /// Encodes a membership claim, storing its strings in the arena. If the claim has no record, the record's fields stay empty.
-    init(_ claim: MemberClaim, in arena: BumpArena) {
+    init(_ update: MemberClaim, in arena: BumpArena) {
         self = empty(peercache__member__init)
-        (id_high, id_low) = (claim.id.high, claim.id.low)
-        incarnation = claim.incarnation
-        status = UInt32(claim.status.rawValue)
-        hlc = claim.content
-        cause = claim.cause.map { UInt32($0.rawValue) + 1 } ?? 0
-        since = claim.since
-        accuser = claim.accuser
-        guard let record = claim.record else { return }
+        (id_high, id_low) = (update.id.high, update.id.low)
+        incarnation = update.incarnation
+        status = UInt32(update.status.rawValue)
+        hlc = update.content
+        cause = update.cause.map { UInt32($0.rawValue) + 1 } ?? 0
+        since = update.since
+        accuser = update.accuser
+        guard let record = update.record else { return }
         (host, port) = (arena.data(record.address.host.utf8), UInt32(record.address.port))
         name = arena.data(record.name.utf8)
         zone = arena.data(record.zone.utf8)

@@ -14,14 +14,14 @@ extension PageWriter {
         }
     }
 
-    package static func sealAnswer(_ answer: SealAnswer, floors: [(cache: [UInt8], floor: Stamp)], tags: [TagRemoval] = []) -> [UInt8] {
+    package static func sealAnswer(_ response: SealAnswer, floors: [(cache: [UInt8], floor: Stamp)], tags: [TagRemoval] = []) -> [UInt8] {
         packed(peercache__seal_answer__init) { message, arena in
-            (message.voting, message.empty) = (arena.data(answer.voting.bytes), arena.data(answer.empty.bytes))
-            (message.founded, message.founding) = (arena.data(answer.founded.bytes), arena.data(answer.founding.bytes))
-            message.since = answer.since
+            (message.voting, message.empty) = (arena.data(response.voting.bytes), arena.data(response.empty.bytes))
+            (message.founded, message.founding) = (arena.data(response.founded.bytes), arena.data(response.founding.bytes))
+            message.since = response.since
             message.tag_removals = arena.data(bytes(tags))
-            (message.n_lists, message.lists) = arena.messages(answer.lists.map { openList($0, arena) })
-            (message.n_forgotten, message.forgotten) = arena.messages(ownerships(answer.forgotten, arena))
+            (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
+            (message.n_forgotten, message.forgotten) = arena.messages(ownerships(response.forgotten, arena))
             (message.n_floors, message.floors) = arena.messages(cacheFloors(floors, arena))
         }
     }
@@ -60,13 +60,13 @@ extension PageReader {
         try unpack(bytes, peercache__seal_answer__init) { message throws(WireError) in
             try floors(message.floors, message.n_floors, floor)
             tags(try tagRemovals(message.tag_removals))
-            var answer = SealAnswer(voting: try slots(message.voting), lists: try lists(message.lists, message.n_lists))
-            answer.founded = try slots(message.founded)
-            answer.founding = try slots(message.founding)
-            answer.empty = try slots(message.empty)
-            answer.since = message.since
-            answer.forgotten = try times(message.forgotten, message.n_forgotten)
-            return answer
+            var response = SealAnswer(voting: try slots(message.voting), lists: try lists(message.lists, message.n_lists))
+            response.founded = try slots(message.founded)
+            response.founding = try slots(message.founding)
+            response.empty = try slots(message.empty)
+            response.since = message.since
+            response.forgotten = try times(message.forgotten, message.n_forgotten)
+            return response
         }
     }
 

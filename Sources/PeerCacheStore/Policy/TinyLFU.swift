@@ -102,10 +102,10 @@ struct TinyLFU: ~Copyable {
     mutating func victim(incoming: Int, sparing spared: UInt32, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         capacity = min(capacity, cost &+ incoming)
         let windowMax = windowCostMax
-        var looks = 0
+        var scanned = 0
         while true {
-            looks &+= 1
-            let isLast = looks >= Self.looksMax
+            scanned &+= 1
+            let isLast = scanned >= Self.looksMax
             let (candidate, other) = (window.last(sparing: spared, entries), main.last(sparing: spared, entries))
             if candidate != 0, other == 0 || window.cost &+ incoming > windowMax {
                 if !isLast, turn(candidate, era: era, entries) { continue }
