@@ -6,7 +6,7 @@ import PeerCacheTesting
 @testable import PeerCache
 @testable import PeerCacheAdmin
 
-/// Clusters as the admin pages may have to show them.
+/// Sample cluster states for testing the admin pages.
 enum ClusterFixture: String, CaseIterable, Sendable {
     case three, fifty, dead, deploy, divided, alone, empty, names, failing, full, advised, nodes
 
@@ -103,7 +103,7 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                 }
             }
             return status
-        // Strangers ask for more and more pages.
+        // External clients request an ever-growing number of distinct pages.
         case .full:
             var status = cluster(3)
             for index in status.members.indices {

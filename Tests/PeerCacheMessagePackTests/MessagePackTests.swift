@@ -23,7 +23,7 @@ private struct Everything: Codable, Equatable {
     var parts = (0..<20).map { Part(name: "\($0)", counts: Array(0..<$0)) }
 }
 
-/// Opens several containers at once and writes to them in turns.
+/// Opens several containers at once and interleaves its writes to them.
 private struct Interleaved: Codable, Equatable {
     var a = 1, b = 2, list = [3, 4], more = 5
     enum Keys: String, CodingKey { case inner, list, more, a, b }
@@ -52,14 +52,14 @@ private final class Tree: Codable {
     var child: Tree?
 }
 
-/// Of these, each level is an object and an array.
+/// A recursive value in which each level encodes as an object and an array.
 private struct Nest: Codable {
     var inner: [Nest] = []
 
     init(levels: Int) { for _ in 1..<levels { inner = [self] } }
 }
 
-/// Writes its levels one into another without calling itself.
+/// Encodes deeply nested containers without recursion.
 private struct Ladder: Encodable {
     enum Keys: CodingKey { case inner }
     let levels: Int
@@ -77,7 +77,7 @@ private struct Ladder: Encodable {
         #expect(try codec.decode(codec.encode(value)) == value)
     }
 
-    @Test func valuesComeBack() throws {
+    @Test func valuesRoundTrip() throws {
         try roundTrip(Everything())
         try roundTrip([Everything(), Everything()])
         try roundTrip(Interleaved())
@@ -88,8 +88,8 @@ private struct Ladder: Encodable {
         try roundTrip(Dictionary(uniqueKeysWithValues: (0..<70_000).map { ("key \($0)", $0) }))
     }
 
-    /// From the format's specification: other languages write and read the same.
-    @Test func bytesAreThoseOfTheFormat() throws {
+    /// The expected bytes follow the MessagePack specification, so other languages can read and write the same data.
+    @Test func encodingMatchesTheSpecification() throws {
         struct Compact: Codable { var compact = true, schema = 0 }
         let compact: [UInt8] = [0x82, 0xa7] + Array("compact".utf8) + [0xc3, 0xa6] + Array("schema".utf8) + [0]
         #expect(try MessagePackEncoder.encode(Compact()) == compact)
@@ -103,8 +103,8 @@ private struct Ladder: Encodable {
         #expect(try MessagePackEncoder.encode([UInt8](repeating: 1, count: 2)) == [0xc4, 2, 1, 1])
     }
 
-    /// What other programs write in another form, and fields that one side does not know.
-    @Test func formsThatOthersChooseAreRead() throws {
+    /// Other encoders may choose different representations, or include fields that the decoded type does not have.
+    @Test func alternativeEncodingsAndUnknownFieldsAreDecoded() throws {
         struct Known: Codable, Equatable { var a: Double, b: Int? }
         // {"x": [ext, {1: nil}], "a": 1, "b": 2.0}
         let bytes: [UInt8] = [0x83, 0xa1, 0x78, 0x92, 0xd4, 5, 9, 0x81, 1, 0xc0, 0xd9, 1, 0x61, 1, 0xa1, 0x62, 0xca, 0x40, 0, 0, 0]
@@ -115,8 +115,8 @@ private struct Ladder: Encodable {
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Int.self, from: [1, 1]) }
     }
 
-    /// A stored value may have been cut or changed: an error, at once, whatever it is.
-    @Test(arguments: Seeds.chosen(1...1)) func anythingElseIsAnError(seed: UInt64) throws {
+    /// A stored value may be truncated or corrupted. Decoding it must fail promptly and never crash.
+    @Test(arguments: Seeds.chosen(1...1)) func malformedInputThrows(seed: UInt64) throws {
         let bytes = try MessagePackEncoder.encode(Everything(long: "x"))
         print("changed MessagePack: PEERCACHE_SEED=\(seed)")
         for length in 0..<bytes.count {
@@ -130,15 +130,15 @@ private struct Ladder: Encodable {
             }
             _ = try? MessagePackDecoder.decode(Everything.self, from: changed)
         }
-        // Counts of what is not there, and values within each other without end.
+        // These inputs have counts that exceed the data, or extremely deep nesting.
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode([Int].self, from: [0xdd, 255, 255, 255, 255, 1]) }
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode([String: Int].self, from: [0xdf, 255, 255, 255, 255, 1]) }
         let level: [UInt8] = [0x81, 0xa5] + Array("child".utf8), deep = Array(repeatElement(level, count: 100_000).joined()) + [0xc0]
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Tree.self, from: deep) }
     }
 
-    /// Encoding what nests too deep stored what nobody could read, and from some thousand levels on it ended the process.
-    @Test func whatNestsTooDeepIsNotStored() throws {
+    /// Without a limit, the encoder would store values that cannot be decoded, and a few thousand levels would crash the process.
+    @Test func encodingRejectsExcessiveNesting() throws {
         for codec in [ValueCodec<Nest>.json, .messagePack] {
             for levels in [1, 200, 255] { _ = try codec.decode(codec.encode(Nest(levels: levels))) }
             for levels in [256, 257, 300, 600, 10_000] {
@@ -148,12 +148,12 @@ private struct Ladder: Encodable {
         }
     }
 
-    @Test func containersWithinEachOtherCountAsLevels() throws {
+    @Test func nestedContainersCountTowardTheNestingLimit() throws {
         _ = try MessagePackSource(MessagePackEncoder.encode(Ladder(levels: 500)))
         for levels in [520, 100_000] { #expect(throws: NestedTooDeep.self) { try MessagePackEncoder.encode(Ladder(levels: levels)) } }
     }
 
-    @Test func encodersEndWithTheirValue() throws {
+    @Test func encoderIsReleasedAfterEncoding() throws {
         final class Seen { weak var encoder: AnyObject? }
         struct Watching: Encodable {
             let seen: Seen

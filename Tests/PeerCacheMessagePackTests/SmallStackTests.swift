@@ -8,7 +8,7 @@ import PeerCacheTestTraits
 
 /// Runs the codecs on threads with the default stack sizes of musl and macOS.
 @Suite(.realTime) struct SmallStackTests {
-    /// Each level is one object.
+    /// A linked list in which each level encodes as one object.
     private final class Chain: Codable, Sendable {
         let name: String
         let next: Chain?

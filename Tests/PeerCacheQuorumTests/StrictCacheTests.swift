@@ -10,7 +10,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Caches whose reads meet every completed write.
+/// Tests strict caches, in which a read observes every completed write.
 @Suite(.simulated) struct StrictCacheTests {
     private final class Source: Sendable {
         let rows = Lock<[Int: String]>([:])
@@ -62,8 +62,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A deploy makes the cache strict, and a peer that it has not reached yet tells of a write that a dead owner had acknowledged.
-    @Test func whatTheFastFormAcknowledgedIsNotOutdated() async throws {
+    /// During a deploy that makes the cache strict, a peer still on the old version reports a write that a dead owner had acknowledged.
+    @Test func writeAcknowledgedInPrimaryBackupModeRemovesOlderValues() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
             let key = caches[0].core.key(1.keyBytes)
             try await caches[0].set(1, "old")
@@ -98,7 +98,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func tooFewPeersAreAnErrorAndNoLoss() async throws {
+    @Test func tooFewPeersFailQuorumOperationsButLoadsSucceed() async throws {
         let source = Source()
         try await withCluster(
             of: 1,
@@ -115,7 +115,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whoIsTooFewForAStrictCacheIsNotReady() async throws {
+    @Test func peerIsNotReadyWithTooFewPeersForAStrictCache() async throws {
         try await runAlone(testConfiguration { $0.minimumPeers = 1 }) { peer in
             try await eventually("ready") { peer.readiness.isReady }
             _ = cache(peer)
@@ -125,7 +125,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func strictCachesNeedAMinimumOfPeers() async throws {
+    @Test func strictCachesRequireMinimumPeers() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let cache = cache(peer)
         await #expect { try await cache.get(1) } throws: { error in
@@ -133,8 +133,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whoever joins or takes over votes only when it knows what the former voters knew.
-    @Test func whatWasWrittenOutlivesDeploys() async throws {
+    /// A peer that joins or takes over a slot votes only after it has the previous voters' data.
+    @Test func writesSurviveDeploys() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
             for key in 0..<100 { try await caches[0].set(key, "value \(key)") }
             for round in 0..<2 {
@@ -156,7 +156,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A voter that missed writes has them later though nobody reads; what it has dropped, or something newer, does not come back.
+    /// A voter receives the writes that it missed even if no read occurs. The repair must not restore entries at or below its eviction
+    /// watermark.
     @Test func aVoterThatMissedWritesIsRepaired() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
             let cores = caches.map(\.core), late = cores[2]
@@ -179,8 +180,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What voters answered for good is not asked again until the deadline.
-    @Test func aValueThatVotersCannotKeepEndsTheWrite() async throws {
+    /// A permanent rejection by the voters ends the write at once instead of being retried until the deadline.
+    @Test func writeIsNotRetriedIfVotersCannotStoreTheValue() async throws {
         try await withCluster(
             of: 3,
             configure: {

@@ -12,7 +12,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Retries and placement changes spend a call's one deadline.
+/// A call has a single deadline, which retries and placement changes must not extend.
 ///
 /// The tests count requests instead of measuring time. A busy machine can only lower the count, and a renewed deadline raises it.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CallDeadlineTests {
@@ -251,7 +251,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Otherwise each key of a large transaction would wait for its own attempts.
+    /// Without this shortcut, each key of a large transaction would wait for its own attempts to time out.
     @Test(.realTime) func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
         defer { group.shutdownGracefully { _ in } }

@@ -7,10 +7,10 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A cluster that is older than a minute, and a peer whose clock is wrong.
+/// Tests a peer with a wrong clock that joins a cluster that is more than a minute old.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterClockTests {
-    /// It writes and clears before it finds the others: none of that may stand against what is written afterwards.
-    @Test(arguments: [3600, -3600]) func aPeerThatBeganWithAWrongClockWorks(seconds: Int64) async throws {
+    /// The peer writes and clears the cache before it joins. The stamps of those operations must not override later writes.
+    @Test(arguments: [3600, -3600]) func peerWithASkewedClockJoinsAndWorks(seconds: Int64) async throws {
         let wrong = ClusterClock(wall: { UInt64(Int64(ClusterClock.wallMilliseconds) + seconds * 1000) })
         let first = try CachePeer(configuration: testConfiguration(), me: .random(), clock: ClusterClock(ageMilliseconds: 3_600_000))
         let source = LateSource()
@@ -39,7 +39,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Knows nobody at first.
+    /// A discovery source that returns no addresses until the test supplies one.
     private final class LateSource: PeerDiscovery {
         private let addresses = Lock<[String]>([])
         func found(_ address: String) { addresses.withLock { $0 = [address] } }

@@ -7,10 +7,10 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
-/// Where keys go. Instances of the old and the new revision must agree on it during a deploy: when it changes, `SettingsFingerprint.placementRule`
-/// must as well, and they refuse each other.
+/// Pins key hashing and slot placement, on which old and new instances must agree during a deploy. If either changes,
+/// `SettingsFingerprint.placementRule` must change too, so that the two versions reject each other.
 @Suite(.parallel) struct KeyPlacementTests {
-    @Test func keysAreHashedAsBefore() throws {
+    @Test func keyHashesAreStable() throws {
         let root = try HashKey([UInt8](1...32), security: .insecure, cluster: "shop")
         #expect(root.fingerprint == 326369034602929138)
         let hash = "42".withKeyBytes { root.hashSecret(cache: "users").hash($0) }
@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         #expect(types.fingerprint == 2208616249)
     }
 
-    @Test func slotsArePlacedAsBefore() throws {
+    @Test func slotPlacementIsStable() throws {
         let members = (1...5 as ClosedRange<UInt64>).map { number in
             PlacementMember(id: PeerID(high: number, low: number), weight: Int(1 + number % 2), zone: number < 3 ? "a" : "b")
         }

@@ -9,8 +9,8 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct PeerLifeTests {
-    /// Web frameworks hide the error, and each request took two seconds.
-    @Test func aPeerThatIsUsedAndNotRunIsLoggedOnce() async throws {
+    /// Web frameworks hide the error, so without the warning the only symptom would be that each request takes two seconds.
+    @Test func usingAPeerThatWasNeverRunIsLoggedOnce() async throws {
         let log = RecordedLog()
         let peer = try CachePeer(
             configuration: testConfiguration {
@@ -22,8 +22,8 @@ import PeerCacheTestTraits
         #expect(log.lines.filter { $0.hasPrefix("warning") && $0.contains("never run") }.count == 1, "\(log.lines)")
     }
 
-    /// Each waited for `requestTimeout`: with an hour this test would not end.
-    @Test func whileOthersAreLookedForOperationsWaitOnceTogether() async throws {
+    /// If each operation waited for its own `requestTimeout`, the one-hour timeout below would make this test hang.
+    @Test func operationsShareOneWaitDuringDiscovery() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let changes = ChangeSignal()
         let brief = PeerLife(changes: changes, patience: .milliseconds(10), logger: testConfiguration().logger)
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         for _ in 0..<10 { try await patient.started() }
     }
 
-    @Test func aCancelledPeerGivesItsPortBackAndSaysThatItLeaves() async throws {
+    @Test func cancelledPeerReleasesItsPortAndAnnouncesItsDeparture() async throws {
         try await withCluster(of: 1) { peers in
             let was = Lock((port: 0, id: ""))
             try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { peer in
@@ -48,12 +48,12 @@ import PeerCacheTestTraits
             }
             let (port, id) = was.withLock { $0 }
             #expect(throws: RawRequest.Failed.self) { try RawRequest(port: port) }
-            // Not dead, as it would be if its connection had closed before it said so.
+            // The status would be "dead" if the connection had closed before the peer announced its departure.
             try await eventually("it has left") { peers[0].snapshot().members.first { $0.id == id }?.status == "left" }
         }
     }
 
-    @Test func operationsGoOnWhenOthersHaveBeenFound() async throws {
+    @Test func operationsResumeOnceDiscoverySucceeds() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .seconds(60) })
         let life = peer.cluster.life
         #expect(life.start())

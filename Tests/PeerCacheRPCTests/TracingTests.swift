@@ -7,7 +7,7 @@ import Tracing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// The tracer is the process's: it is installed once, and spans are told apart by the name of the cache.
+/// The tracer is process-wide, so it is installed once and the tests identify their spans by cache name.
 @Suite(.simulated, .timeLimit(.minutes(1)), .serialized) struct TracingTests {
     private static let tracer = {
         let tracer = InMemoryTracer()
@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         Self.tracer.finishedSpans.filter { $0.operationName.hasSuffix(" \(cache)") }
     }
 
-    @Test func aReadIsOneTraceFromItsCallerIntoTheLoaderOfTheOwner() async throws {
+    @Test func readIsOneTraceFromCallerToOwnersLoader() async throws {
         let tracer = Self.tracer
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
@@ -27,7 +27,7 @@ import PeerCacheTestTraits
                     withSpan("query") { _ in "row \(id)" }
                 }
             }
-            // Until then the owner asks former ones, which are calls of their own.
+            // Until the peers are ready, the owner also queries previous owners, which would add spans.
             try await eventually("the keys are placed") { peers.allSatisfy(\.readiness.isReady) }
             var id = 0
             while try await caches[0].explain(id).isOwnedHere { id += 1 }
@@ -46,7 +46,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aLoaderThatThrowsFailsItsSpanWithoutItsText() async throws {
+    @Test func loaderErrorFailsTheSpanWithoutRecordingItsText() async throws {
         struct Failure: Error { let secret = "name of a customer" }
         _ = Self.tracer
         try await withCluster(of: 1) { peers in
@@ -58,7 +58,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whereNobodyTracesThereIsNoSpan() async throws {
+    @Test func noSpanIsCreatedWithoutAParentSpan() async throws {
         _ = Self.tracer
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("quiet", key: Int.self, value: String.self) { "row \($0)" } }

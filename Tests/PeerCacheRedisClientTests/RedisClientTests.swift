@@ -8,7 +8,7 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct RedisClientTests {
-    @Test func addressesAreRead() throws {
+    @Test func urlsAreParsed() throws {
         let plain = try RedisAddress("redis://cache.local")
         #expect(plain.host == "cache.local" && plain.port == 6379 && plain.user == nil && plain.password == nil && plain.database == 0)
         let full = try RedisAddress("redis://user:p%40ss%3A%25:word@[::1]:6380/3")
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         ("redis://h?db=1", "options"), ("redis://:hunter2%@h", "%25"), ("redis://[::1", "bracket"), ("redis://:hunter2@h:99999", "port"),
         ("unix:///run/redis", "socket"), ("redis://user:x/hunter2", "database"), (":hunter2@redis://h", "scheme"),
     ])
-    func whatCannotBeIsRefusedWithAReason(url: String, reason: String) throws {
+    func invalidURLIsRejectedWithAReason(url: String, reason: String) throws {
         var configuration = CachePeerConfiguration(cluster: "c")
         configuration.tier = .redis(url)
         let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         #expect(text.contains("tier: the URL") && text.contains(reason) && !text.contains("hunter2"), "\(text)")
     }
 
-    @Test func repliesArriveInAnyPieces() throws {
+    @Test func repliesAreParsedAtAnyChunkSize() throws {
         let text = "+OK\r\n$5\r\na\r\nb\r\r\n:-7\r\n$-1\r\n$0\r\n\r\n-ERR no\r\n_\r\n"
         let bytes = RedisReply.bytes(Array("a\r\nb\r".utf8))
         let expected: [RedisReply] = [.status("OK"), bytes, .integer(-7), .null, .bytes([]), .error("ERR no"), .null]
@@ -55,14 +55,14 @@ import PeerCacheTestTraits
     @Test(arguments: [
         "$6\r\nabcdef\r\n", "*1\r\n$1\r\na\r\n", "HTTP/1.1 400 Bad Request\r\n", "$-2\r\n", ":x\r\n", "$3\r\nabcde\r\n", "\n", "+a\n",
     ])
-    func whatIsNotTheProtocolEndsIt(text: String) {
+    func malformedReplyThrows(text: String) {
         #expect(throws: RedisProtocolError.self) {
             var input = ByteBuffer(string: text)
             _ = try RedisReplyParser(bytesMax: 5).next(&input)
         }
     }
 
-    @Test func aLineWithoutEndEndsIt() throws {
+    @Test func overlongLineThrows() throws {
         func reply(to count: Int) throws -> RedisReply? {
             var input = ByteBuffer(repeating: UInt8(ascii: "+"), count: count)
             return try RedisReplyParser(bytesMax: 5).next(&input)
@@ -71,10 +71,10 @@ import PeerCacheTestTraits
         #expect(throws: RedisProtocolError.self) { try reply(to: 70_000) }
     }
 
-    @Test func serversThatCannotBeTheTierAreNamed() throws {
+    @Test func unsupportedServersAreRejectedWithAReason() throws {
         func state(_ info: String) throws -> String { try RedisTierStore.state(RedisTierStore.info([.bytes(Array(info.utf8))])) }
         #expect(try state("# Server\r\nredis_mode:standalone\r\nrun_id:abc\r\nrole:master\r\n") == "abc")
-        // A server that was a replica meanwhile has kept its `run_id`, and may have lost what was written before.
+        // A server that was temporarily a replica keeps its `run_id`, but may have lost earlier writes.
         let before = try state("run_id:abc\r\nrole:master\r\nmaster_replid:1\r\n")
         #expect(try state("run_id:abc\r\nrole:master\r\nmaster_replid:2\r\n") != before)
         #expect(try state("master_replid:def\r\nrole:master\r\n") == "def")

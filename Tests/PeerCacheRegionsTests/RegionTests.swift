@@ -10,16 +10,16 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Two regions of two peers each, in this process.
+/// Tests two regions of two peers each, all in this process.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct RegionTests {
-    /// Addresses of a region.
+    /// A discovery source that returns the addresses of one region's peers.
     private final class Seeds: PeerDiscovery {
         let addresses = Lock<[String]>([])
 
         func peers() async throws -> [String] { addresses.withLock { $0 } }
     }
 
-    /// The databases of both regions, by region.
+    /// A fake database with separate rows for each region.
     private final class Rows: Sendable {
         private let rows = Lock<[String: [Int: String]]>([:])
         let loads = Lock(0)
@@ -48,7 +48,7 @@ import PeerCacheTestTraits
 
         func caches(_ cluster: TestCluster) -> [Cache<Int, String>] { cluster.peers.map(cache) }
 
-        /// Cuts the ways of one region's peers to the other one; nil: joins them.
+        /// Disconnects `peers` from the region `others`, or reconnects them if `others` is nil.
         func cut(_ peers: [CachePeer], from others: TestCluster?) async throws {
             for peer in peers {
                 peer.regions?.links.forEach { ($0.observer as? CachePeer)?.cutOff(from: others?.peers.compactMap(\.address) ?? []) }
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         }
         try await withTestCluster(2, configure: configure("eu")) { eu in
             seeds["eu"]?.addresses.withLock { $0 = eu.peers.compactMap(\.address) }
-            // Clocks of regions may differ by minutes.
+            // The clocks of different regions may be minutes apart.
             eu.clock.advance(by: .seconds(300))
             try await withTestCluster(2, configure: configure("us")) { us in
                 seeds["us"]?.addresses.withLock { $0 = us.peers.compactMap(\.address) }
@@ -91,7 +91,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatIsWrittenInOneRegionIsOutdatedInTheOther() async throws {
+    @Test func writeInvalidatesTheKeyInTheOtherRegion() async throws {
         try await withRegions(CacheOptions(nearFor: .zero)) { regions in
             let (eu, us, rows) = (regions.caches(regions.eu), regions.caches(regions.us), regions.rows)
             rows.write("old", to: 0..<60)
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
             for key in 20..<40 { try await eu[key % 2].set(key, "new") }
             for key in 40..<60 { try await eu[key % 2].update(key) { $0 = nil } }
             try await regions.expect(regions.us, 0..<60, "new")
-            // The same value stays, and nothing comes back.
+            // Writing the value that the other region already has does not invalidate it, and no invalidation is echoed back.
             let loads = rows.loads.withLock { $0 }
             for key in 20..<40 { try await us[key % 2].set(key, "new") }
             try await eventually("all is told") {
@@ -113,14 +113,14 @@ import PeerCacheTestTraits
                 #expect(try await us[0].get(key) == "new")
             }
             #expect(rows.loads.withLock { $0 } == loads)
-            // Counters count by region.
+            // Updates apply per region, so each region has its own counter.
             for cache in [eu[0], us[0]] { for _ in 0..<3 { try await cache.update(100) { $0 = ($0 ?? "") + "x" } } }
             #expect(try await eu[1].get(100) == "xxx")
             #expect(try await us[1].get(100) == "xxx")
         }
     }
 
-    @Test func emptyingGoesAcross() async throws {
+    @Test func removeAllPropagatesAcrossRegions() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<20)
             let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
@@ -136,8 +136,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// While the regions are apart, one is deployed anew, and the other one goes on with what it has.
-    @Test func afterABreakNothingOutdatedIsRead() async throws {
+    /// During the partition, one region is redeployed while the other keeps serving its cached values.
+    @Test func noStaleValueSurvivesAHealedPartition() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<50)
             try await regions.expect(regions.us, 0..<50, "old")
@@ -157,7 +157,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatADeadOwnerDidNotTellItsSuccessorTells() async throws {
+    @Test func successorSendsTheInvalidationsOfADeadOwner() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<50)
             try await regions.expect(regions.us, 0..<50, "old")
@@ -176,7 +176,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatALateDatabaseSaidIsLoadedAgain() async throws {
+    @Test func valueFromALaggingDatabaseIsReloaded() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<5)
             try await regions.expect(regions.us, 0..<5, "old")
@@ -194,10 +194,10 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func valuesFollow() async throws {
+    @Test func valuesAreReplicatedAcrossRegions() async throws {
         try await withRegions(CacheOptions(ttl: .seconds(600), nearFor: .zero, acrossRegions: .values)) { regions in
             let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
-            // The peers have just met: for half a minute an owner cannot say whether others have written to its keys.
+            // For 30 seconds after the cluster forms, an owner cannot know whether other peers have written to its keys.
             for cluster in [regions.eu, regions.us] {
                 try await eventually("owners know what was written") {
                     cluster.clock.advance(by: .seconds(1))
@@ -208,7 +208,7 @@ import PeerCacheTestTraits
                     }
                 }
             }
-            // There is nothing to load.
+            // The database is empty, so any value in the other region must have been replicated.
             for key in 0..<20 { try await eu[key % 2].set(key, "eu", tags: ["t"]) }
             try await regions.expect(regions.us, 0..<20, "eu")
             for key in 0..<10 { try await us[key % 2].update(key) { $0 = ($0 ?? "") + ", us" } }
@@ -216,7 +216,7 @@ import PeerCacheTestTraits
             try await regions.expect(regions.us, 0..<10, "eu, us")
             try await us[0].remove(1)
             try await regions.expect(regions.eu, 1..<2, nil)
-            // With their tags and their time to live.
+            // Tags and TTLs are replicated with the values.
             try await us[0].removeAll(tagged: "t")
             try await regions.expect(regions.eu, 10..<20, nil)
             try await eu[0].set(30, "short", ttl: .seconds(60))
@@ -226,7 +226,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func valuesFollowToOneRegionOnly() async throws {
+    @Test func valueReplicationSupportsOnlyOneOtherRegion() async throws {
         let somewhere = CachePeerConfiguration.Discovery.peers(["\(ClosedPorts.first)"])
         let peer = try CachePeer(
             configuration: testConfiguration {
@@ -237,7 +237,7 @@ import PeerCacheTestTraits
         await #expect { try await cache.get(1) } throws: { "\($0)".contains("use .removals") }
     }
 
-    @Test func aCacheCanKeepToItsRegion() async throws {
+    @Test func cacheCanOptOutOfCrossRegionInvalidation() async throws {
         try await withRegions(CacheOptions(acrossRegions: .nothing)) { regions in
             let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
             try await us[0].set(1, "us")
@@ -248,8 +248,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// As when `discovery` names peers of all regions.
-    @Test func peersOfAnotherRegionAreNoMembers() async throws {
+    /// This happens if `discovery` returns the peers of all regions.
+    @Test func peersOfAnotherRegionDoNotJoin() async throws {
         let eu = try CachePeer(
             configuration: testConfiguration {
                 $0.identity.region = "eu"
@@ -269,7 +269,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func impossibleRegionsAreRefused() {
+    @Test func invalidRegionSettingsAreRejected() {
         func refusal(_ region: String, _ others: [String: CachePeerConfiguration.Discovery]) -> String {
             do {
                 _ = try CachePeer(

@@ -7,8 +7,11 @@ import PeerCacheTesting
 @testable import PeerCacheRegions
 @testable import PeerCacheEngine
 
-/// Peers of one region tell another one what they write, on virtual time: the wire breaks, peers join, leave and crash, and the other region's database
-/// is late. The notes are the product's; who sends what when is written here again, as short as possible. Milliseconds.
+/// A model of cross-region invalidation in virtual time, used by `SimulatedRegionTests`. The link fails, peers join, leave and crash, and
+/// the remote region's database lags.
+///
+/// The model uses the production types to track pending invalidations, but reimplements the sending logic in minimal form. All times are in
+/// milliseconds.
 struct SimulatedRegion {
     private struct Peer {
         let id: UInt64
@@ -22,14 +25,14 @@ struct SimulatedRegion {
     private struct Telling {
         var batch: Outbox.Batch?
         var buckets: BucketSet?
-        /// When it arrives, when the answer does, and when it is given up.
+        /// The times at which the request arrives, the response arrives and the sender times out.
         var arrivesAt: Int64, answeredAt: Int64, endsAt: Int64
         var hasArrived = false
     }
-    /// What the other region has of a key.
+    /// A cached entry in the remote region.
     private struct Copy {
         var version = 0
-        /// It is loaded again then.
+        /// The time at which the entry expires and must be reloaded.
         var ends = Int64.max
     }
     private struct Load {
@@ -40,18 +43,18 @@ struct SimulatedRegion {
     private static let delay: Int64 = 80, patience: Int64 = 2_000, keys = 16
     private var random: SeededRandom
     private var now: Int64 = 1_000_000
-    /// Members as the others see them: a dead one is among them until it is held for dead.
+    /// The current membership view. A crashed peer stays in it until it is declared dead.
     private var peers: [Peer] = [], nextID: UInt64 = 1
     private var dead: (id: UInt64, until: Int64)?
     private var cutSince: Int64?, longestCut: Int64 = 0, lastCut: (length: Int64, ended: Int64) = (0, 0)
-    /// The other region's database has heard of all that was written during the last break.
+    /// The time at which the remote database has replicated all writes from the last partition.
     private var caughtUpAt: Int64 = 0
     private let hashes: [UInt64]
-    /// By key: versions, and since when the other region's database has them.
+    /// The versions of each key, with the time at which each reaches the remote database.
     private var rows = [[(version: Int, since: Int64)]](repeating: [(0, 0)], count: SimulatedRegion.keys)
     private var held = [Copy?](repeating: nil, count: SimulatedRegion.keys), removedAt = [Int64](repeating: 0, count: SimulatedRegion.keys)
     private var loads: [Load] = []
-    /// 0: both regions have one database.
+    /// The maximum replication lag of the remote database. Zero means that both regions share one database.
     private let lag: Int64
     private(set) var writes = 0, outdated = 0
 
@@ -63,7 +66,8 @@ struct SimulatedRegion {
         for _ in 0..<Int.random(in: 3...5, using: &random) { join() }
     }
 
-    /// - Returns: what is wrong in the end; nil: nothing.
+    /// Runs one random history.
+    /// - Returns: A description of the violation, or nil if there is none.
     mutating func run() -> String? {
         for _ in 0..<Int.random(in: 20...120, using: &random) {
             pass(random.chance(0.05) ? .random(in: 1_000...40_000, using: &random) : .random(in: 0...200, using: &random))
@@ -71,7 +75,7 @@ struct SimulatedRegion {
             for _ in 0..<Int.random(in: 0...3, using: &random) { write(.random(in: 0..<Self.keys, using: &random)) }
             read(.random(in: 0..<Self.keys, using: &random))
         }
-        // All is well from now on. First what the caches had, then what the late database had.
+        // No more faults occur. First check that the invalidations arrive, then that values loaded from the lagging database are replaced.
         heal()
         pass(12_000)
         let hasOlder = (0..<Self.keys).filter { key in held[key].map { $0.version < rows[key].last!.version && $0.ends > now } ?? false }
@@ -87,7 +91,7 @@ struct SimulatedRegion {
         return nil
     }
 
-    // MARK: This region
+    // MARK: Local region
 
     private func holders(_ hash: UInt64) -> [Int] {
         let slot = Slot(hash: hash)
@@ -103,7 +107,7 @@ struct SimulatedRegion {
         }
     }
 
-    /// Other members: all hear which slots have another owner.
+    /// Applies a membership change and notifies every peer of the slots whose owner changed.
     private mutating func change(_ body: (inout SimulatedRegion) -> Void) {
         let before = hashes.map { hash in peers.isEmpty ? nil : peers[holders(hash)[0]].id }
         body(&self)
@@ -115,10 +119,10 @@ struct SimulatedRegion {
 
     private mutating func write(_ key: Int) {
         let holders = holders(hashes[key])
-        // Nobody confirms a write of a dead owner's key.
+        // A write cannot be acknowledged while the key's owner is dead.
         guard peers[holders[0]].id != dead?.id else { return }
         writes += 1
-        // A replica comes over the same wire, so it is as late as that is broken.
+        // Database replication uses the same link, so a partition delays it too.
         let wait = lag == 0 ? 0 : Int64.random(in: 0...lag, using: &random)
         rows[key].append((rows[key].last!.version + 1, lag == 0 ? now : cutSince == nil ? max(now + wait, caughtUpAt) : .max))
         let name = HeldKey(cache: CacheIndex(0), bytes: [UInt8(key)])
@@ -132,7 +136,7 @@ struct SimulatedRegion {
         case 1...3: heal()
         case 4 where peers.count < 6: join()
         case 5 where peers.count > 3 && dead == nil: leave(Int.random(in: peers.indices, using: &random))
-        // One at a time: what two owners and their copies knew is lost.
+        // Crash only one peer at a time, because pending invalidations are lost if an owner and its replica both crash.
         case 6 where peers.count > 3 && dead == nil && cutSince == nil && peers.allSatisfy(\.isEven):
             let victim = Int.random(in: peers.indices, using: &random)
             for key in 0..<Self.keys where holders(hashes[key])[0] == victim { write(key) }
@@ -146,12 +150,12 @@ struct SimulatedRegion {
         longestCut = max(longestCut, now - since)
         if now - since > 3_000 { lastCut = (now - since, now) }
         cutSince = nil
-        // The database hears of all that was written meanwhile, and may take as long for that as it was cut off.
+        // The database now replicates the backlog, which may take as long as the partition lasted.
         caughtUpAt = max(caughtUpAt, now + .random(in: 0...min(now - since, 600_000), using: &random))
         for key in rows.indices { for row in rows[key].indices where rows[key][row].since == .max { rows[key][row].since = caughtUpAt } }
     }
 
-    /// As ``Regions/leave(_:)``.
+    /// Models ``Regions/leave(_:)``.
     private mutating func leave(_ index: Int) {
         let gone = peers[index]
         change { $0.peers.remove(at: index) }
@@ -167,14 +171,14 @@ struct SimulatedRegion {
         return oldest.map { now - $0 > 2_000 } ?? false
     }
 
-    /// As ``Regions/ownersChanged(_:_:_:)``.
+    /// Models ``Regions/ownersChanged(_:_:_:)``.
     private mutating func bury(_ id: UInt64) {
         change { $0.peers.removeAll { $0.id == id } }
         for index in peers.indices { peers[index].debt.owe(peers[index].recent.left { $0.low == id }, at: now) }
         dead = nil
     }
 
-    // MARK: Time and the wire
+    // MARK: Time and network
 
     private mutating func pass(_ time: Int64) {
         let end = now + time
@@ -223,7 +227,7 @@ struct SimulatedRegion {
         peers[index].telling = next
     }
 
-    // MARK: The other region
+    // MARK: Remote region
 
     private mutating func arrive(_ telling: Telling) {
         if let batch = telling.batch {
@@ -231,7 +235,7 @@ struct SimulatedRegion {
                 (held[key], removedAt[key]) = (nil, now)
             }
         } else if let buckets = telling.buckets {
-            let dropped = Set(buckets.buckets)  // asked for membership, never iterated
+            let dropped = Set(buckets.buckets)  // The set is never iterated, so its order cannot affect determinism.
             for key in 0..<Self.keys where dropped.contains(BucketIndex(hash: hashes[key])) { held[key] = nil }
         }
     }
@@ -245,7 +249,7 @@ struct SimulatedRegion {
         loads.append(Load(key: key, version: row.version, began: now, ends: now + .random(in: 0...300, using: &random)))
     }
 
-    /// As ``KeyOwner/fill(_:to:_:writesBehind:)`` and ``KeyOwner/limited(_:of:_:)``.
+    /// Models ``KeyOwner/fill(_:to:_:writesBehind:)`` and ``KeyOwner/limited(_:of:_:)``.
     private mutating func store(_ load: Load) {
         guard removedAt[load.key] <= load.began else { return }
         let limit = removedAt[load.key] + lag

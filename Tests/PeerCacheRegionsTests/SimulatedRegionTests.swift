@@ -3,11 +3,11 @@ import Testing
 import WireSamples
 import PeerCacheTestTraits
 
-/// `PEERCACHE_REGION_HISTORIES=100000` runs more of them.
+/// Runs random histories against the cross-region models. Set `PEERCACHE_REGION_HISTORIES=100000` to run more of them.
 @Suite(.parallel) struct SimulatedRegionTests {
     private let count = ProcessInfo.processInfo.environment["PEERCACHE_REGION_HISTORIES"].flatMap { UInt64($0) } ?? 300
 
-    /// Values that follow from region to region.
+    /// Checks caches that replicate their values across regions.
     @Test func noRegionKeepsAnOlderValue() {
         var followed = 0, conflicts = 0
         for seed in Seeds.chosen(1...count) {
@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         #expect(followed > 0 && conflicts > 0)
     }
 
-    @Test func nothingStaysOutdated() {
+    @Test func noValueStaysStale() {
         var writes = 0, outdated = 0
         for seed in Seeds.chosen(1...count) {
             var region = SimulatedRegion(seed: seed)
@@ -27,7 +27,7 @@ import PeerCacheTestTraits
             writes += region.writes
             outdated += region.outdated
         }
-        // It would also pass if nothing ever had to be told.
+        // Guard against a vacuous pass in which no invalidation was ever needed.
         #expect(writes > 0 && outdated > 0)
     }
 }

@@ -7,37 +7,39 @@ import PeerCacheTesting
 @testable import PeerCacheEngine
 @testable import PeerCacheRegions
 
-/// Two regions whose values follow each other, on virtual time: keys are written everywhere, also at once, messages are late or lost, and keys
-/// change owners. Whether a value may follow is the product's code (`RegionAnswer`, `Outbox`, `RecentCopies`). Milliseconds.
+/// A model of value replication between two regions in virtual time, used by `SimulatedRegionTests`. Both regions write keys, sometimes
+/// concurrently. Messages are delayed or lost, and keys change owners.
+///
+/// Production code (`RegionAnswer`, `Outbox`, `RecentCopies`) decides whether a value may be replicated. All times are in milliseconds.
 struct SimulatedValues {
     private struct Copy {
-        /// Nil: nothing is held, and this is the stamp of that.
+        /// The cached version. If it is nil, the key has no value and `stamp` is the stamp of that absence.
         var version: Int?
         var stamp: UInt64
     }
     private struct Region {
         var clock: UInt64
         var copies: [Copy]
-        /// Of each key, one of two peers.
+        /// The owner of each key, which is peer 0 or peer 1.
         var owners = [Int](repeating: 0, count: SimulatedValues.keys)
-        /// By peer, then by the region that is told.
+        /// The outboxes, indexed by peer and then by destination region.
         var ledgers: [[Outbox]]
         var recent = [RecentCopies(), RecentCopies()]
     }
     private enum Request {
         case drop(same: Int?), ask(seen: UInt64), bring(seen: UInt64, version: Int)
     }
-    /// From whom to whom, about what.
+    /// A change in transit, with its sending region and peer and its destination region.
     private struct Way {
         let region: Int, peer: Int, other: Int
         let change: Outbox.Change
         var key: Int { Int(change.key.bytes[0]) }
     }
     private enum Event {
-        /// - answeredAt: when the answer is there; nil: it is lost, or comes too late.
+        /// A request arrives. `answeredAt` is when its response arrives, or nil if the response is lost or too late.
         case arrives(Way, Request, after: RegionAnswer, asks: Int, answeredAt: Int64?)
         case answered(Way, Request, RegionAnswer, after: RegionAnswer, asks: Int)
-        /// The value follows, if that answer allows it.
+        /// The sender replicates the value if the response allows it.
         case follows(Way, RegionAnswer, asks: Int)
         case loaded(region: Int, key: Int, version: Int, seen: UInt64)
     }
@@ -54,7 +56,7 @@ struct SimulatedValues {
 
     init(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        // Clocks are minutes apart.
+        // The regions' clocks are minutes apart.
         regions = (0..<2).map { _ in
             let clock = UInt64.random(in: 1...1_000_000, using: &random)
             return Region(
@@ -67,7 +69,8 @@ struct SimulatedValues {
         self.random = random
     }
 
-    /// - Returns: what is wrong; nil: nothing.
+    /// Runs one random history.
+    /// - Returns: A description of the violation, or nil if there is none.
     mutating func run() -> String? {
         for _ in 0..<4 {
             for _ in 0..<Int.random(in: 1...12, using: &random) {
@@ -76,7 +79,7 @@ struct SimulatedValues {
                 if moves, Int.random(in: 0..<10, using: &random) == 0 { move(key, in: region) }
                 if Int.random(in: 0..<3, using: &random) == 0 { read(key, in: region) } else { write(key, in: region) }
             }
-            // Nobody writes: what is held is the latest, and what was written last alone is held everywhere.
+            // Once writes stop, every cached value must be the latest, and a final uncontended write must reach both regions.
             pass(80_000)
             let alone = Int.random(in: 0..<Self.keys, using: &random)
             write(alone, in: Int.random(in: regions.indices, using: &random))
@@ -94,7 +97,7 @@ struct SimulatedValues {
         return nil
     }
 
-    // MARK: A region
+    // MARK: Operations within a region
 
     private mutating func mint(_ region: Int) -> UInt64 {
         regions[region].clock += 1
@@ -127,7 +130,7 @@ struct SimulatedValues {
         for peer in 0..<2 { regions[region].recent[peer].moved(Slot(hash: hash(key)), from: PeerID(high: 0, low: UInt64(old + 1))) }
     }
 
-    /// As ``Regions/mayTell(of:_:)``.
+    /// Models ``Regions/mayTell(of:_:)``.
     private func mayTell(_ way: Way) -> Bool {
         let region = regions[way.other], peer = region.owners[way.key]
         return region.recent[peer].hasMoved(Slot(hash: way.change.hash)) || region.ledgers[peer].contains { $0.covers(way.change.key) }
@@ -181,7 +184,7 @@ struct SimulatedValues {
         }
     }
 
-    /// As ``RegionServer``.
+    /// Models ``RegionServer``.
     private mutating func arrive(_ way: Way, _ request: Request) -> RegionAnswer {
         let copy = regions[way.other].copies[way.key], wasWritten = mayTell(way)
         var content: Int?
@@ -204,7 +207,7 @@ struct SimulatedValues {
         return wasWritten ? .unsure(stamp) : .done(stamp)
     }
 
-    /// As in ``RegionLink``.
+    /// Models the response handling in ``RegionLink``.
     private mutating func answered(
         _ way: Way, _ request: Request, _ answer: RegionAnswer, after before: RegionAnswer, _ asks: Int
     ) {

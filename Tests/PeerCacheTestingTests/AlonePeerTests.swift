@@ -7,13 +7,13 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// `CachePeer.alone()`, as users' unit tests use it.
+/// Tests `CachePeer.alone()` the way an application's unit tests would use it.
 @Suite(.realTime, .timeLimit(.minutes(1))) struct AlonePeerTests {
     private let clock = ManualClock()
 
     private struct Offline: Error {}
 
-    @Test func valuesEndWhenTheClockIsMoved() async throws {
+    @Test func valuesExpireWhenTheClockAdvances() async throws {
         let users = try CachePeer.alone(clock: clock).cache(
             "users", key: Int.self, value: String.self, options: .init(ttl: .seconds(60)))
         try await users.set(1, "Ada")
@@ -55,8 +55,8 @@ import PeerCacheTestTraits
         #expect(peer.address == nil)
     }
 
-    /// Without waiting for them.
-    @Test func timeLimitsOfLoadsEnd() async throws {
+    /// The test does not have to wait for the timeout in real time.
+    @Test func loadsTimeOutWhenTheClockAdvances() async throws {
         let (begun, begins) = AsyncStream.makeStream(of: Void.self)
         let slow = try CachePeer.alone(clock: clock).cache("slow", key: Int.self, value: String.self) { _ in
             begins.yield()
@@ -69,7 +69,7 @@ import PeerCacheTestTraits
         _ = try await failure
     }
 
-    @Test func expiredValuesStandInForABrokenSource() async throws {
+    @Test func staleValuesAreServedWhileTheSourceFails() async throws {
         let isOnline = Lock(true)
         let prices = try CachePeer.alone(clock: clock).cache(
             "prices", key: String.self, value: Int.self, options: .init(ttl: .seconds(60), staleFor: .seconds(600), absentFor: .seconds(5))
@@ -90,7 +90,7 @@ import PeerCacheTestTraits
     }
 
     /// Code under test may run the peer, as it does in production.
-    @Test func itCanBeRunAndEnds() async throws {
+    @Test func peerCanBeRunAndShutDown() async throws {
         let peer = try CachePeer.alone()
         let cache = peer.cache("c", key: Int.self, value: String.self)
         try await cache.set(1, "before")
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
         try await expectError(.shuttingDown) { _ = try await cache.get(1) }
     }
 
-    /// They need no voters, and refuse what strict caches cannot do.
+    /// On a standalone peer, a strict cache needs no other voters but still rejects the operations that strict caches do not support.
     @Test func strictCachesWork() async throws {
         let stock = try CachePeer.alone().cache(
             "stock", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
@@ -111,13 +111,14 @@ import PeerCacheTestTraits
         try await expectError(.invalidConfiguration) { _ = try await stock.update(1) { $0 } }
     }
 
-    @Test func badSettingsAreErrors() async throws {
+    @Test func invalidSettingsThrow() async throws {
         try await expectError(.invalidConfiguration) { _ = try CachePeer.alone { $0.memory = .megabytes(1) } }
         let cache = try CachePeer.alone().cache("c", key: Int.self, value: Int.self, options: .init(copies: 9))
         try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
     }
 
-    /// A test that makes a cache in one line keeps no peer. Loads still end, and everything goes with the cache.
+    /// A test that creates a cache in one line keeps no reference to the peer. Loads must still time out, and releasing the cache must free
+    /// everything.
     @Test func cachesOutliveTheirPeer() async throws {
         weak var store: ByteStore?
         do {

@@ -4,9 +4,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// `withTestCluster`, as users' tests use it.
+/// Tests `withTestCluster` the way an application's tests would use it.
 @Suite(.realTime, .timeLimit(.minutes(3))) struct TestClusterTests {
-    /// Two holders have each value when it is set.
+    /// Registers a cache whose `set` returns once two replicas have the value.
     @Sendable private static func cache(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(600), copies: 3, ackedBy: 2))
     }
@@ -34,18 +34,18 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func peersComeStopAndDie() async throws {
+    @Test func valuesSurviveJoinStopAndKill() async throws {
         try await withCluster(of: 2) { cluster in
             for key in 0..<50 { try await caches(cluster)[0].set(key, "v") }
             let third = try await cluster.join()
             #expect(cluster.peers.count == 3 && cluster.peers[2] === third)
             try await expect(caches(cluster), 0..<50, "v")
-            // It hands over what only it may have.
+            // A stopping peer hands off the values that no other peer may have.
             let first = cluster.peers[0]
             try await cluster.stop(first)
             #expect(cluster.peers.count == 2)
             try await expect(caches(cluster), 0..<50, "v")
-            // The other one has the copies.
+            // The remaining peer has replicas of all values.
             try await cluster.kill(third)
             try await expect(caches(cluster), 0..<50, "v")
             await #expect(throws: TestClusterError.self) { try await cluster.kill(third) }
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aDividedClusterHeals() async throws {
+    @Test func partitionedClusterHeals() async throws {
         try await withCluster(of: 3) { cluster in
             let caches = caches(cluster)
             try await expect(caches, 0..<10, nil)
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
             try await expect([caches[2]], 0..<10, "two")
             try await cluster.heal()
             #expect(cluster.peers.map { $0.snapshot().memberCount } == [3, 3, 3])
-            // The later writes count.
+            // The later writes win.
             for cache in caches { for key in 0..<10 { #expect(try await cache.get(key) != "one", "key \(key)") } }
         }
     }
@@ -76,7 +76,7 @@ import PeerCacheTestTraits
             for key in 0..<20 { try await caches[0].set(key, "v") }
             let paused = cluster.peers[2]
             try await cluster.pause(paused)
-            // Nothing is missed meanwhile either.
+            // No read may miss while the cluster detects the pause.
             while cluster.peers[0].snapshot().memberCount > 2 { try await expect(Array(caches[..<2]), 0..<20, "v") }
             try await expect(Array(caches[..<2]), 0..<20, "v")
             for key in 0..<20 { try await caches[0].set(key, "w") }
@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatIsImpossibleIsAnError() async throws {
+    @Test func invalidArgumentsAndBodyErrorsAreThrown() async throws {
         await #expect(throws: TestClusterError.self) { try await withTestCluster(0) { _ in } }
         await #expect(throws: PeerCacheError.self) { try await withTestCluster(1, configure: { $0.memory = .bytes(1) }) { _ in } }
         struct Mine: Error {}

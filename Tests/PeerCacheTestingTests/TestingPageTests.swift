@@ -4,7 +4,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-// The programs of the page Testing: `.ci/code-in-pages`.
+// These are the examples in Testing.md. `.ci/code-in-pages` checks that they match.
 
 @Test(.parallel) func usersAreLoadedAgainAfterAMinute() async throws {
     let clock = ManualClock()

@@ -9,9 +9,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What users get wrong gets a clear error, and nothing is lost.
+/// Invalid input and misconfiguration produce a clear error and lose no data.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct BadInputTests {
-    @Test func keysHaveABound() async throws {
+    @Test func keysAboveTheLengthLimitAreRejected() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: String.self, value: String.self) }
             let longest = String(repeating: "k", count: 1024)
@@ -25,8 +25,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// It said twice that there were too many, and not what to do.
-    @Test func oneCacheTooManySaysWhatToDo() async throws {
+    /// The error for too many caches must state the limit once and suggest a remedy.
+    @Test func exceedingTheCacheLimitSuggestsARemedy() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         for number in 0..<4096 { _ = peer.cache("tenant \(number)", key: Int.self, value: String.self) }
         let cache = peer.cache("one more", key: Int.self, value: String.self)
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
         #expect(text.split(separator: "4096", omittingEmptySubsequences: false).count == 2, "the limit once: \(text)")
     }
 
-    @Test func aPortInUseIsNamedWithTheSystemsError() async throws {
+    @Test func portInUseErrorIncludesAddressAndSystemError() async throws {
         try await withCluster(of: 1) { peers in
             let address = try #require(peers[0].address)
             let port = try #require(Int(address.split(separator: ":").last ?? ""))
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func anotherSecretOrClusterIsRefusedAndGoesOnAlone() async throws {
+    @Test func peerWithMismatchedSettingsIsRejectedAndRunsAlone() async throws {
         try await withCluster(of: 2) { peers in
             let address = try #require(peers[0].address)
             let wrongSecret = testConfiguration(seeds: [address]) { $0.security = .sharedSecret("not the secret of the others") }
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
                     let cache = stranger.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                     try await cache.expect(1, "row 1")
                     #expect(stranger.snapshot().memberCount == 1)
-                    #expect(log.lines.filter { $0.contains(advice) }.count == 1)  // not once per attempt
+                    #expect(log.lines.filter { $0.contains(advice) }.count == 1)  // The rejection is logged once, not once per attempt.
                     let reasons = stranger.readiness.reasons.joined()
                     #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
                     #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
@@ -78,7 +78,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(.realTime) func aNameThatDoesNotExistIsLogged() async throws {
+    @Test(.realTime) func unresolvableDiscoveryNameIsLogged() async throws {
         let log = RecordedLog()
         let configuration = testConfiguration {
             $0.discovery = .dns("no.such.host.invalid", port: 7600)
@@ -91,8 +91,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Its name servers may not know it yet, nor others: for 40 seconds. If each operation waited for that, this would take minutes.
-    @Test(.realTime) func operationsWaitOnceForOthersThatMayBeMissing() async throws {
+    /// DNS records may appear late, so the peer keeps searching for 40 seconds. If every operation waited for the search, this test would
+    /// take minutes.
+    @Test(.realTime) func operationsWaitOnlyOnceForPendingDiscovery() async throws {
         let configuration = testConfiguration {
             $0.discovery = .dns("no.such.host.invalid", port: 7600)
             $0.requestTimeout = .seconds(1)
@@ -107,7 +108,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theSameNameWithOtherTypesIsIncompatible() async throws {
+    @Test func sameNameWithDifferentTypesIsIncompatible() async throws {
         try await withCluster(of: 2) { peers in
             let texts = peers[0].cache("c", key: Int.self, value: String.self)
             let here = peers[0].cache("c", key: Int.self, value: Int.self)
@@ -128,7 +129,7 @@ import PeerCacheTestTraits
 
     private func value(_ cache: Cache<Int, Int>, _ id: Int) async throws -> Int? { try await cache.get(id) }
 
-    @Test func aStoredValueThatCannotBeDecodedIsLoadedAgain() async throws {
+    @Test func undecodableValueIsReloaded() async throws {
         struct Broken: Error {}
         let isBroken = Lock(true)
         let loads = Lock(0)
@@ -152,7 +153,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aLoadersErrorReachesEverybodyAndIsNotRepeated() async throws {
+    @Test func loaderErrorReachesLocalAndRemoteCallersWithoutRetry() async throws {
         struct NoDatabase: Error {}
         let loads = Lock(0)
         try await withCluster(of: 2) { peers in
@@ -177,8 +178,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The loader's own, as of a query that was cancelled. It is no time that was up, and the caller has not been cancelled.
-    @Test func aLoadersCancellationIsAnErrorLikeOthers() async throws {
+    /// A loader may throw its own `CancellationError`, for example from a cancelled query. That is neither a timeout nor a cancellation of
+    /// the caller.
+    @Test func cancellationErrorFromLoaderIsAnOrdinaryFailure() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) { (_: Int) -> String? in throw CancellationError() } }
             var local = 0, remote = 0
@@ -195,13 +197,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [1 << 20, 8 << 20]) func aLoadedValueThatIsTooLargeIsLogged(valueBytesMax: Int) async throws {
+    @Test(arguments: [1 << 20, 8 << 20]) func oversizedLoadedValueIsReturnedAndLogged(valueBytesMax: Int) async throws {
         let log = RecordedLog(), size = 3 << 20
         let configuration = testConfiguration {
             $0.limits.valueBytesMax = valueBytesMax
             $0.logger = log.logger
         }
-        // With 16 MB an eighth of the store is 1.5 MB.
+        // A value may use at most an eighth of the store, which is 1.5 MB with 16 MB of memory.
         let advice = valueBytesMax < 1_500_000 ? "raise `limits.valueBytesMax`" : "raise `memory`"
         try await runAlone(configuration) { peer in
             let cache = peer.cache("pages", key: Int.self, value: [UInt8].self) { _ in [UInt8](repeating: 7, count: size) }
@@ -213,8 +215,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The value that the source has now cannot be stored. The older one must not be read as if it were current.
-    @Test(arguments: [nil, .zero, .milliseconds(20)] as [Duration?]) func whatHasGrownTooLongReplacesWhatWasHeld(
+    /// The source's current value is too large to store. The older cached value must not be served as if it were current.
+    @Test(arguments: [nil, .zero, .milliseconds(20)] as [Duration?]) func oversizedReloadRemovesTheCachedValue(
         softTimeout: Duration?
     ) async throws {
         let clock = ManualClock(), size = Lock(10)
@@ -233,7 +235,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aSetThatIsTooLongRemovesWhatItWouldReplace() async throws {
+    @Test func oversizedSetRemovesThePreviousValue() async throws {
         let long = String(repeating: "x", count: 2_000)
         try await withCluster(of: 2, configure: { $0.limits.valueBytesMax = 1_000 }) { peers in
             let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self) }
@@ -241,7 +243,7 @@ import PeerCacheTestTraits
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].set(key, long) }
                 for cache in caches { try await eventually("it has gone") { try await cache.get(key) == nil } }
-                // An update that fails has changed nothing.
+                // A failed update leaves the value unchanged.
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].update(key) { $0 = long } }
                 try await caches[key % 2].expect(key, "old")
@@ -249,7 +251,7 @@ import PeerCacheTestTraits
             let bytes = ByteCache(peers[0], "texts")
             try await expectError(.valueTooLarge) { try await bytes.set(1.keyBytes, ByteBuffer(string: long), ttl: nil) }
             #expect(try await bytes.get(1.keyBytes) == nil)
-            // What has a higher version is newer than the value that was refused.
+            // The cached value survives if its version is higher than that of the rejected value.
             let rows = peers[0].cache("rows", key: Int.self, value: String.self, codec: .utf8.versioned { UInt64($0.prefix(1)) ?? 0 })
             for (version, isLeft) in [(4, true), (6, false)] {
                 try await rows.set(1, "5")
@@ -259,22 +261,22 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Swift holds both names for equal, and other peers do not.
-    @Test func cachesWhoseNamesLookAlikeAreNotMixedUp() async throws {
+    /// Swift compares the two names as equal, but other peers treat them as different names.
+    @Test func canonicallyEquivalentCacheNamesAreNotConfused() async throws {
         let peer = try CachePeer.alone()
         try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self).set(1, 1)
         try await expectError(.incompatibleCache) { _ = try await peer.cache("cafe\u{301}", key: Int.self, value: Int.self).get(1) }
         try await peer.cache("caf\u{e9}", key: Int.self, value: Int.self).expect(1, 1)
     }
 
-    @Test func aForgottenRunFailsWithACode() async throws {
+    @Test func getThrowsNotRunningIfRunWasNeverCalled() async throws {
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .milliseconds(20) })
         let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
         try await expectError(.notRunning) { _ = try await cache.get(1) }
         #expect(cache.peek(1) == nil)
     }
 
-    @Test func ttlsOfAnyLengthAreTaken() async throws {
+    @Test func extremeTTLsAreAccepted() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             let ttls: [Duration] = [.zero, .seconds(-5), .seconds(Int64.min), .nanoseconds(1)]

@@ -12,7 +12,7 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ByteCacheTests {
     private func key(_ id: Int) -> [UInt8] { Array("key \(id)".utf8) }
 
-    /// The owner may be healthy, and a transaction may have written the key.
+    /// A closed connection proves nothing. The owner may still be healthy, and a transaction may have written the key.
     @Test func snapshotIsInvalidIfTheConnectionClosesDuringValidation() async throws {
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
             _ = peer.cache("c", key: String.self, value: String.self)
@@ -33,7 +33,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func bytesAreWhatTheTypedCacheOfTheNameHas() async throws {
+    @Test func byteCacheSharesEntriesWithTheTypedCache() async throws {
         try await withCluster(of: 3) { peers in
             let texts = peers[0].cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600)))
             let plain = peers.map { ByteCache($0, "c") }
@@ -45,7 +45,7 @@ import PeerCacheTestTraits
                     #expect(String(buffer: held.value) == "text \(id)")
                     #expect(try #require(held.ttl) > .seconds(300))
                 }
-                // Without an end, although the cache's values have one.
+                // A nil TTL means no expiry, even though the cache has a default TTL.
                 try await plain[2].set(key(id), ByteBuffer(string: "new \(id)"), ttl: nil)
                 let new = try #require(try await plain[1].get(key(id)))
                 #expect(new.value == ByteBuffer(string: "new \(id)") && new.ttl == nil)
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whoRegistersLaterGivesTypesOptionsAndLoader() async throws {
+    @Test func laterTypedRegistrationSuppliesTypesOptionsAndLoader() async throws {
         try await withCluster(of: 1) { peers in
             let plain = ByteCache(peers[0], "c")
             try await plain.set(key(1), ByteBuffer(string: "held"), ttl: nil)
@@ -74,12 +74,12 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func limitsAndVersionsAreRefused() async throws {
+    @Test func versionedCachesAndOversizedInputAreRejected() async throws {
         try await withCluster(of: 2) { peers in
             let versioned = ValueCodec<String>.utf8.versioned { _ in 1 }
             _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned)
             for cache in peers.map({ ByteCache($0, "v", options: .init(copies: 1)) }) {
-                // The first peer knows it; the second hears it from the keys' owner.
+                // The first peer knows that the cache is versioned. The second learns it from the key's owner.
                 let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.core.hash($0)) }
                 let key = try #require(owned)
                 try await expectError(.incompatibleCache) { _ = try await cache.get(key) }

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
         peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) { rows.query($0) } }
     }
 
-    @Test func everyPeerReadsWhatOneLoaded() async throws {
+    @Test func valueLoadedOnceIsReadableOnEveryPeer() async throws {
         let rows = Rows()
         for id in 0..<300 { rows.set(id, "row \(id)") }
         try await withCluster(of: 3) { peers in
@@ -41,10 +41,10 @@ import PeerCacheTestTraits
         #expect(loads.withLock { $0 } == 1)
     }
 
-    @Test func aWriteIsWhatEveryPeerReadsNext() async throws {
+    @Test func writeIsVisibleToTheNextReadOnEveryPeer() async throws {
         let rows = Rows()
         try await withCluster(of: 3) { peers in
-            // Without near copies there is no bound to wait for: the next read is the written value.
+            // The near cache is disabled, so the next read must return the written value.
             let caches = caches(peers, rows, .init(nearFor: .zero))
             for id in 0..<100 {
                 rows.set(id, "old")
@@ -58,9 +58,9 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func nearCopiesElsewhereHearOfAWrite() async throws {
+    @Test func writeInvalidatesRemoteNearCaches() async throws {
         try await withCluster(of: 3) { peers in
-            // An hour: only the invalidation can make the others read the new value within the test.
+            // Near-cache entries live for an hour, so only an invalidation can make the other peers see the new value.
             let options = CacheOptions(nearFor: .seconds(3600))
             let caches = peers.map { $0.cache("near", key: Int.self, value: String.self, options: options) }
             for id in 0..<50 {
@@ -73,7 +73,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func removeAllEmptiesTheCacheOnAllPeersAndNoOther() async throws {
+    @Test func removeAllClearsOnlyThatCacheOnAllPeers() async throws {
         try await withCluster(of: 3) { peers in
             let caches = peers.map { $0.cache("a", key: Int.self, value: String.self) }
             let others = peers.map { $0.cache("b", key: Int.self, value: String.self) }
@@ -91,7 +91,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func getManyAsksEachOwnerAndLoadsWhatIsMissing() async throws {
+    @Test func getManyQueriesEachOwnerAndLoadsMisses() async throws {
         let rows = Rows()
         for id in 0..<2000 where id % 10 != 0 { rows.set(id, "row \(id)") }
         try await withCluster(of: 3) { peers in
@@ -104,7 +104,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func largeValuesTravelInChunks() async throws {
+    @Test func largeValuesAreSentInChunks() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(128) }) { peers in
             let options = CacheOptions(nearFor: .zero)
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: options) }
@@ -119,8 +119,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The buffers of a small peer are for what some dozens of callers do at the same time, not for an eighth of its memory.
-    @Test func theSmallestMemoryBearsOrdinaryTraffic() async throws {
+    /// Even a small peer needs buffers for a few dozen concurrent callers, so they cannot be limited to an eighth of its memory.
+    @Test func minimumMemoryHandlesOrdinaryTraffic() async throws {
         try await withCluster(of: 2, configure: { ($0.memory, $0.requestTimeout) = (.megabytes(2), .seconds(30)) }) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
             let value = [UInt8](repeating: 1, count: 10_000)

@@ -6,7 +6,7 @@ import SystemPackage
 import Testing
 import PeerCacheTestTraits
 
-/// `CachePeerConfiguration(reading:)`.
+/// Tests `CachePeerConfiguration(reading:)`.
 @Suite(.parallel) struct ConfigurationReadingTests {
     private func read(_ values: [String: ConfigValue]) throws -> CachePeerConfiguration {
         let keys = values.map { (AbsoluteConfigKey(["peercache", $0.key]), $0.value) }
@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         #expect("\(observer.security as Any)".contains("mutualTLS"))
     }
 
-    @Test func whatIsMissingOrEmptyHasItsDefault() throws {
+    @Test func missingOrEmptySettingsUseDefaults() throws {
         for found in [try read([:]), try read(["memory": "", "bind": "", "peers": "", "secret": "", "zone": ""])] {
             let standard = CachePeerConfiguration(cluster: "peercache")
             #expect(found.cluster == standard.cluster && found.memory == standard.memory && found.bind == standard.bind)
@@ -47,12 +47,12 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aFileMayHaveListsAndNumbers() throws {
+    @Test func arraysAndNumbersAreAccepted() throws {
         let found = try read(["peers": ConfigValue(.stringArray(["a:1", "b:2"]), isSecret: false), "name": 7])
         #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.identity.name == "7")
     }
 
-    @Test func theEnvironmentHasTheVariablesOfTheNode() throws {
+    @Test func environmentVariablesMatchThoseOfTheNode() throws {
         let file = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
         try Data("0123456789abcdef\n".utf8).write(to: file)
         defer { try? FileManager.default.removeItem(at: file) }
@@ -67,7 +67,7 @@ import PeerCacheTestTraits
         ("minimumPeers", "0", "write 1...65535"), ("role", "master", "write peer or proxy"), ("peers", "a", "write HOST:PORT,HOST:PORT"),
         ("secretFile", "/no/such/file", "it cannot be read"),
     ])
-    func whatCannotBeSaysWhatToChange(name: String, value: String, advice: String) throws {
+    func invalidSettingErrorSuggestsARemedy(name: String, value: String, advice: String) throws {
         let error = #expect(throws: PeerCacheError.self) { try read([name: ConfigValue(.string(value), isSecret: false)]) }
         let message = try #require(error).message
         #expect(message.hasPrefix("peercache.\(name) (PEERCACHE_") && message.contains(") is \"\(value)\": \(advice)"), "\(message)")
@@ -86,7 +86,7 @@ import PeerCacheTestTraits
         } catch { #expect(error.message.contains("CRLF") && !error.message.contains("0123456789abcdef"), "\(error)") }
     }
 
-    @Test func aMessageNeverHasTheSecret() throws {
+    @Test func errorMessageOmitsTheSecret() throws {
         let error = #expect(throws: PeerCacheError.self) { try read(["secret": "two words, long enough"]) }
         #expect(
             try #require(error).message

@@ -6,14 +6,14 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Event loops that NIOPosix cannot open sockets on.
+/// An event loop group on which NIOPosix cannot open sockets.
 private final class OtherGroup: EventLoopGroup {
     func next() -> any EventLoop { MultiThreadedEventLoopGroup.singleton.next() }
     func makeIterator() -> EventLoopIterator { MultiThreadedEventLoopGroup.singleton.makeIterator() }
     func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) { callback(nil) }
 }
 
-/// Every impossible configuration throws with the property, its value and what to write instead.
+/// Every invalid configuration throws an error that names the property, its value and the remedy.
 @Suite(.parallel) struct ConfigurationTests {
     struct Case: Sendable, CustomTestStringConvertible {
         let property: String
@@ -72,13 +72,13 @@ private final class OtherGroup: EventLoopGroup {
         },
     ]
 
-    @Test(arguments: impossible) func impossibleSettingsThrow(_ test: Case) throws {
+    @Test(arguments: impossible) func invalidSettingsThrow(_ test: Case) throws {
         let configuration = testConfiguration { test.change(&$0) }
         let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
         #expect(error?.code == .invalidConfiguration)
         let message = error?.message ?? ""
         #expect(message.contains(test.property) && message.contains(test.value), "\(message)")
-        // No message shows a secret.
+        // Error messages must never reveal a secret.
         #expect(!message.contains("long enough") && !message.contains("short"))
     }
 
@@ -95,7 +95,7 @@ private final class OtherGroup: EventLoopGroup {
         ("loadTimeout is", CacheOptions(loadTimeout: .zero)),
     ]
 
-    @Test(arguments: impossibleOptions) func impossibleOptionsThrowAtTheStartAndAtEachUse(_ message: String, _ options: CacheOptions)
+    @Test(arguments: impossibleOptions) func invalidOptionsThrowAtStartupAndOnUse(_ message: String, _ options: CacheOptions)
         async throws
     {
         let peer = try CachePeer(configuration: testConfiguration())
@@ -105,8 +105,8 @@ private final class OtherGroup: EventLoopGroup {
         try await expectError(.invalidConfiguration) { try await peer.run() }
     }
 
-    /// Two of two, for example: one peer lost for good would keep its keys silent for ever.
-    @Test func strictCachesThatBearNoLossNeedAReset() async throws {
+    /// If a cache needs two of two replicas, for example, the permanent loss of one peer would make its keys unavailable forever.
+    @Test func strictCacheWithoutFaultToleranceRequiresStrictResetAfter() async throws {
         let options = CacheOptions(copies: 2, ackedBy: 2)
         let without = try CachePeer(configuration: testConfiguration { $0.minimumPeers = 2 })
         let cache = without.cache("c", key: Int.self, value: String.self, options: options)
@@ -121,7 +121,7 @@ private final class OtherGroup: EventLoopGroup {
         }
     }
 
-    @Test func aCacheNameHasBounds() async throws {
+    @Test func cacheNameLengthIsValidated() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         for name in ["", String(repeating: "n", count: 129)] {
             let cache = peer.cache(name, key: Int.self, value: String.self)

@@ -5,7 +5,7 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.realTime) struct DevelopmentTests {
-    /// With nothing set but a name of their own, so that nobody's shop on this machine takes part.
+    /// Only the cluster name is set. It is random so that other development clusters on this machine do not join.
     @Test func instancesOnOneMachineFindEachOther() async throws {
         let cluster = "development test \(UInt64.random(in: .min ... .max))"
         let peers = try (0..<3).map { _ in try CachePeer(configuration: .development(cluster: cluster)) }

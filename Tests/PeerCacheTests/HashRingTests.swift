@@ -18,7 +18,7 @@ import PeerCacheTestTraits
         #expect(ring.node(forKey: "a") == nil)
     }
 
-    @Test func theOrderOfCallsDecidesNothing() {
+    @Test func placementIsIndependentOfInsertionOrder() {
         let seed: UInt64 = 31
         var random = SeededRandom(seed: seed)
         var names = (1...6).map { "node-\($0)" }
@@ -34,7 +34,7 @@ import PeerCacheTestTraits
         #expect(keys.allSatisfy { ring.nodes(forKey: $0, count: 3) == other.nodes(forKey: $0, count: 3) }, "seed \(seed)")
     }
 
-    @Test func aNodeThatJoinsTakesKeysAndMovesNoOthers() {
+    @Test func addingANodeMovesKeysOnlyToThatNode() {
         var ring = HashRing()
         for number in 1...5 { ring.add("node-\(number)") }
         let before = keys.map { ring.node(forKey: $0) }
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
         #expect(keys.map { ring.node(forKey: $0) } == before)
     }
 
-    @Test func keysFollowTheWeights() {
+    @Test func keysAreDistributedByWeight() {
         var ring = HashRing()
         ring.add("light")
         ring.add("heavy", weight: 3)
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
         #expect(ring.nodes == ["heavy", "idle", "light", "negative"])
     }
 
-    @Test func severalNodesAreDistinctAndBeginWithTheOwner() {
+    @Test func nodesForKeyAreDistinctAndStartWithTheOwner() {
         var ring = HashRing(virtualNodes: 20)
         for number in 1...4 { ring.add("node-\(number)") }
         for key in keys.prefix(200) {
@@ -71,7 +71,7 @@ import PeerCacheTestTraits
         #expect(ring.nodes(forKey: "a", count: -1).isEmpty)
     }
 
-    @Test func bytesAndTextOfAKeyHaveOneNode() {
+    @Test func stringKeyAndItsBytesMapToTheSameNode() {
         var ring = HashRing()
         for number in 1...5 { ring.add("node-\(number)") }
         for key in keys.prefix(50) {

@@ -28,7 +28,7 @@ import PeerCacheTestTraits
                 #expect(counter.nearHits > 0 && counter.loadErrors == 0)
             }
             #expect(counters.reduce(0) { $0 + $1.loads } == 120, "100 rows once, and ten that do not exist from each peer")
-            // What the snapshot says reaches swift-metrics within a second or two.
+            // The snapshot's counters reach swift-metrics within a second or two.
             let nearHits = counters.reduce(0) { $0 + $1.nearHits }
             let labels = [("cluster", "test"), ("cache", "c"), ("served", "near")]
             let reported = try metrics.expectCounter("peercache_hits_total", labels)
@@ -38,13 +38,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whereNobodyHoldsSlotsNobodyIsReady() async throws {
+    @Test func peerIsNotReadyIfNoPeerOwnsSlots() async throws {
         try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
             try await eventually("it says so") { peer.readiness.reasons == ["no peer holds slots: all have weight 0 or are leaving"] }
         }
     }
 
-    @Test func explainTellsOwnerStampAndWhereTheLastReadWasServed() async throws {
+    @Test func explainReportsOwnerStampAndLastReadSource() async throws {
         try await withCluster(of: 3) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(60), nearFor: .zero)) }
             for id in 0..<30 {
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func explainDoesNotTakeNearHitsForLoads() async throws {
+    @Test func explainIgnoresNearHitsInLastRead() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self) { "row \($0)" }
             try await cache.expect(2, "row 2")
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func explainAsksTheOtherHoldersWhenTheOwnerIsSilent() async throws {
+    @Test func explainQueriesReplicasIfTheOwnerIsUnresponsive() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(50) }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             for id in 0..<30 { try await cache.set(id, "v") }
@@ -94,7 +94,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aCacheThatOthersHaveWithOtherTypesIsLoggedThereOnce() async throws {
+    @Test func typeMismatchIsLoggedOnceByTheReceivingPeer() async throws {
         let log = RecordedLog()
         try await withCluster(of: 2, configure: { $0.logger = log.logger }) { peers in
             _ = peers[1].cache("other", key: Int.self, value: Int.self)
@@ -102,14 +102,14 @@ import PeerCacheTestTraits
             for id in 0..<30 { try? await other.set(id, "text") }
             let warnings = log.lines.filter { $0.hasPrefix("warning another peer uses") }
             #expect(warnings.count == 1, "\(warnings)")
-            // Which cache, and who uses it.
+            // The warning names the cache and the peer that uses it.
             let parts = ["other types", "cache\": other", peers[0].id, try #require(peers[0].address)]
             #expect(parts.allSatisfy { warnings.first?.contains($0) == true }, "\(warnings)")
         }
     }
 
-    /// Peers tell of their fast caches before they ask, and not of strict ones.
-    @Test func aCacheThatNobodyToldOfIsLoggedOnce() async throws {
+    /// Peers announce their primary-backup caches before sending requests for them, but do not announce strict caches.
+    @Test func requestForAnUnannouncedCacheIsLoggedOnce() async throws {
         let log = RecordedLog()
         try await runAlone(testConfiguration { $0.logger = log.logger }) { peer in
             try await ScriptedPeer.join(peer, weight: 0) { other, connection in
@@ -133,7 +133,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whoMayBeCutOffSaysFromWhom() {
+    @Test func isolationLogListsUnreachableMembers() {
         let log = RecordedLog(), me = PeerID(high: 0, low: 1), now = ClusterClock.wallMilliseconds
         func member(_ number: UInt16, _ status: MemberStatus, secondsAgo: UInt64 = 0) -> Member {
             let record = MemberRecord(id: PeerID(high: 0, low: UInt64(number)), address: PeerAddress(host: "10.0.0.\(number)", port: 7600))
@@ -152,7 +152,7 @@ import PeerCacheTestTraits
         #expect(!log.lines[0].contains("10.0.0.1"), "it was started anew")
     }
 
-    @Test func membersThatComeAndGoAreLoggedAtInfoAndSecretsNever() async throws {
+    @Test func membershipChangesAreLoggedAtInfoWithoutSecrets() async throws {
         let log = RecordedLog()
         try await withCluster(of: 1, configure: { $0.logger = log.logger }) { peers in
             let seed = try #require(peers[0].address)

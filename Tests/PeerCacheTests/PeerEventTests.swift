@@ -4,12 +4,13 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
+/// Collects the events that one subscriber receives.
 private final class Heard: Sendable {
     let events = Lock<[PeerEvent]>([])
 }
 
 @Suite(.simulated, .timeLimit(.minutes(1))) struct PeerEventTests {
-    @Test func everySubscriberHearsWhoComesAndGoes() async throws {
+    @Test func everySubscriberReceivesJoinAndLeaveEvents() async throws {
         let heard = [Heard(), Heard()]
         var id = ""
         try await withThrowingTaskGroup(of: Void.self) { group in
@@ -35,7 +36,7 @@ private final class Heard: Sendable {
             }
             running.cancel()
             _ = try? await running.value
-            try await group.waitForAll()  // the streams end with the peer
+            try await group.waitForAll()  // The streams finish when the peer stops.
         }
         let both = heard.map { $0.events.withLock { $0 } }
         #expect(both[0] == both[1])
@@ -46,13 +47,13 @@ private final class Heard: Sendable {
         #expect(member.id == id && member.name == "second" && member.address.hasPrefix("127.0.0.1:"))
     }
 
-    @Test func whoReadsTooSlowlyGetsASnapshotInPlaceOfWhatWasLost() async {
+    @Test func slowSubscriberGetsASnapshotInsteadOfDroppedEvents() async {
         let broadcast = EventBroadcast()
         let slow = broadcast.subscribe(), member = PeerEvent.Member(id: "1", address: "10.0.0.1:7600", name: "", zone: "")
         let asked = Lock(0)
         for number in 0..<1030 {
             broadcast.send(.placementChanged(digest: UInt64(number))) {
-                _ = broadcast.subscribe()  // no lock is held
+                _ = broadcast.subscribe()  // This would deadlock if `send` held its lock here.
                 asked.withLock { $0 += 1 }
                 return [member]
             }
@@ -69,7 +70,7 @@ private final class Heard: Sendable {
         #expect(await late.next() == nil)
     }
 
-    @Test func aCancelledReaderEndsAndIsForgotten() async {
+    @Test func cancelledSubscriberFinishesAndIsRemoved() async {
         let broadcast = EventBroadcast()
         let events = broadcast.subscribe()
         let reader = Task { for await _ in events {} }

@@ -6,7 +6,7 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.realTime) struct TaskExecutorTests {
-    /// Also behind a call that waits; a loader, which may block, does not.
+    /// The task returns to the event loop after a call that suspends. A loader may block, so it must not run on the event loop.
     @Test func tasksRunOnTheEventLoopsOfThePeer() async throws {
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let peer = try CachePeer.alone { $0.eventLoopGroup = eventLoops }

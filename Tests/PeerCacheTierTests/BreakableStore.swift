@@ -2,7 +2,7 @@ import PeerCache
 import PeerCacheCore
 import PeerCacheTransport
 
-/// A store that a test can break and mend.
+/// An in-memory tier store that a test can make fail, hang or restart from a snapshot.
 final class BreakableStore: TierStore {
     enum Mode: Sendable { case works, fails, hangs, hangsForGood }
     struct Broken: Error {}
@@ -19,14 +19,14 @@ final class BreakableStore: TierStore {
 
     func become(_ mode: Mode) { state.withLock { $0.mode = mode } }
 
-    /// As a full server does with what was read least lately.
+    /// Evicts a key, as a full server evicts its least recently used keys.
     func drop(_ key: [UInt8]) { state.withLock { _ = $0.items.removeValue(forKey: key) } }
     subscript(key: [UInt8]) -> [UInt8]? { state.withLock { $0.items[key] } }
     func put(_ key: [UInt8], _ value: [UInt8]) { state.withLock { $0.items[key] = value } }
 
     func save() { state.withLock { $0.snapshot = $0.items } }
 
-    /// As when a server starts with an old snapshot.
+    /// Simulates a server restart from the last saved snapshot.
     func restart(as name: String) { state.withLock { ($0.name, $0.items) = (name, $0.snapshot) } }
 
     var reads: Int { state.withLock { $0.reads } }
@@ -38,7 +38,7 @@ final class BreakableStore: TierStore {
             case .works: return
             case .fails: throw Broken()
             case .hangs: try await ClusterClock.sleep(for: .milliseconds(5))
-            // In a task that nobody cancels.
+            // Sleep in a detached task so that cancellation has no effect.
             case .hangsForGood: _ = await Task.detached { try? await ClusterClock.sleep(for: .milliseconds(5)) }.value
             }
         }
@@ -51,7 +51,7 @@ final class BreakableStore: TierStore {
     }
 
     func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
-        // What it answers when it goes on was there before.
+        // Read before hanging, so that a delayed response contains the values from the time of the request.
         let values = state.withLock { state in
             state.reads += 1
             return keys.map { state.items[$0] }
@@ -72,7 +72,7 @@ final class BreakableStore: TierStore {
     }
 }
 
-/// A data source that counts how often it is asked.
+/// A data source that counts its loads.
 final class CountedSource: Sendable {
     private let state = Lock<(values: [Int: String], loads: Int)>(([:], 0))
 

@@ -6,14 +6,15 @@ import Testing
 @testable import PeerCacheTier
 @testable import PeerCacheTestSupport
 
-/// Tests with clusters that share a store and a data source.
+/// Helpers for suites whose clusters share one tier store and one data source.
 protocol TierFixture {
     var store: BreakableStore { get }
     var source: CountedSource { get }
 }
 
 extension TierFixture {
-    /// - Parameter timeout: long, as other tests may run on the same machine; those that wait for it have a shorter one.
+    /// Runs `body` with a new cluster that is connected to the tier.
+    /// - Parameter timeout: The tier's timeout. The default is long enough for a busy machine. Tests that wait for it pass a shorter one.
     func withPeers(
         _ count: Int, timeout: Duration = .seconds(5), memory: Int = 16, options: CacheOptions = .init(nearFor: .zero),
         hasLoader: Bool = true,
@@ -33,7 +34,7 @@ extension TierFixture {
         }
     }
 
-    /// Waits until the store knows of everything, floors included.
+    /// Waits until all pending writes, including each cache's watermark, have reached the store.
     func expectIdle(_ peers: [CachePeer]) async throws {
         try await eventually("the tier knows of all") {
             peers.allSatisfy { peer in

@@ -9,12 +9,12 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What a store that fails, or that has older data than it had, cannot do to a cluster.
+/// A tier store that fails or reverts to older data must not make the cluster serve stale values.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TierOutageTests: TierFixture {
     let store = BreakableStore()
     let source = CountedSource()
 
-    @Test(arguments: [BreakableStore.Mode.fails, .hangs, .hangsForGood]) func removalsWhileItIsBrokenAreNotForgotten(
+    @Test(arguments: [BreakableStore.Mode.fails, .hangs, .hangsForGood]) func removalsDuringAnOutageAreNotLost(
         mode: BreakableStore.Mode
     ) async throws {
         source[1] = "old"
@@ -35,8 +35,8 @@ import PeerCacheTestTraits
         try await withPeers(1) { _, caches in try await caches[0].expect(1, "newer") }
     }
 
-    /// What is read from the store when a removal comes is no answer to whoever asks after that.
-    @Test func aRemovalMakesAReadOfTheTierVoid() async throws {
+    /// If a removal arrives during a tier read, the result of that read must not be served to later callers.
+    @Test func removalInvalidatesAnInFlightTierRead() async throws {
         source[1] = "old"
         try await withPeers(1) { peers, caches in
             try await caches[0].expect(1, "old")
@@ -58,8 +58,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// As when the server was restored from a snapshot: what was removed since is in there again.
-    @Test func olderDataDoNotCount() async throws {
+    /// A server that is restored from a snapshot again contains entries that were removed after the snapshot.
+    @Test func entriesRestoredFromASnapshotAreIgnored() async throws {
         source[1] = "old"
         try await withPeers(2, timeout: .milliseconds(200)) { peers, caches in
             try await caches[0].expect(1, "old")
@@ -78,7 +78,7 @@ import PeerCacheTestTraits
             store.become(.works)
             try await eventually("they connect again") { peers.allSatisfy { $0.tier?.isUp == true } }
             try await expectIdle(peers)
-            // They do not remember the removal for ever.
+            // Drop the tombstones, because peers do not keep them forever.
             for core in caches.map(\.core) {
                 _ = core.key(1.keyBytes).withView { core.store.drop(core.id($0.hash), $0.bytes.bytes) }
             }
@@ -88,7 +88,7 @@ import PeerCacheTestTraits
         try await withPeers(1) { _, caches in try await caches[0].expect(1, "new") }
     }
 
-    /// The clock of a former cluster was ahead: its stamps are above those of today.
+    /// An earlier cluster's clock ran ahead, so its stamps are higher than the current ones.
     @Test func stampsFromTheFutureDoNotWin() async throws {
         let names = TierNames(cluster: "test", cache: "c"), ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
         func entry(_ key: [UInt8], _ clock: UInt64, _ content: TierRecord.Content) -> TierEntry {
@@ -110,8 +110,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The former owner ends while the store does not answer, and takes with it what it had to tell.
-    @Test func whoTakesOverTellsTheTierWhatWasMissed() async throws {
+    /// The previous owner stops during a tier outage, so its pending tier writes are lost.
+    @Test func newOwnerWritesMissedRemovalsToTheTier() async throws {
         for key in 0..<60 { source[key] = "old" }
         try await withPeers(2, timeout: .milliseconds(100)) { peers, _ in
             let source = source, store = store, seed = try #require(peers[0].address)
@@ -145,7 +145,7 @@ import PeerCacheTestTraits
             try await caches[0].set(-1, "old")
             store.become(.fails)
             try await caches[0].remove(-1)
-            // 1 MiB of notes, of 200 bytes each.
+            // Pending changes are limited to 1 MiB, and each takes 200 bytes.
             for key in 0..<6000 { try await caches[0].set(key, "x") }
             #expect(try #require(peers[0].tier).pendingCount < 6000)
             store.become(.works)

@@ -14,10 +14,10 @@ import PeerCacheTestTraits
         TierRecord(Stamp(clock: 1, origin: 2), .floor(state: "a state")),
     ]
 
-    @Test(arguments: records) func whatIsWrittenIsReadAgain(record: TierRecord) { #expect(TierRecord(record.bytes) == record) }
+    @Test(arguments: records) func recordsRoundTrip(record: TierRecord) { #expect(TierRecord(record.bytes) == record) }
 
-    /// The page names the places, and the script of the Redis store goes by them.
-    @Test func placesAreThoseOfThePage() {
+    /// The manual documents these offsets, and the Redis store's script depends on them.
+    @Test func layoutMatchesTheDocumentedOffsets() {
         let stamp: [UInt8] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
         #expect(Self.records[0].bytes == [1] + stamp)
         #expect(TierEntry.version(of: Self.records[0].bytes) == "0102030405060708090a0b0c")
@@ -27,8 +27,8 @@ import PeerCacheTestTraits
         #expect(value.count == 3 + TierRecord.overhead)
     }
 
-    /// Others may write there, too, and later versions.
-    @Test func anyBytesAreReadWithoutHarm() {
+    /// Other programs and later versions may write to the same store.
+    @Test func arbitraryBytesAreParsedSafely() {
         var random = SeededRandom(seed: 1), read = 0
         for _ in 0..<20_000 {
             var bytes = (0..<Int.random(in: 0...60, using: &random)).map { _ in UInt8.random(in: .min ... .max, using: &random) }
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
         #expect(TierRecord([]) == nil && TierRecord(Array("not ours at all, but text of some length".utf8)) == nil)
     }
 
-    @Test func namesDoNotMeet() {
+    @Test func keyNamesDoNotCollide() {
         let names = [("a", "b:c"), ("a:b", "c"), ("a%3Ab", "c"), ("a", "b"), ("a", "b%3Ac")].map { TierNames(cluster: $0, cache: $1) }
         let entries = names.flatMap { name in [name.floor] + ["", "c", "c:", ":c"].map { name.entry(Array($0.utf8)) } }
         #expect(Set(entries).count == entries.count)

@@ -10,14 +10,14 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Clusters with a store behind them.
+/// Tests clusters that are backed by a tier store.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TierTests: TierFixture {
     let store = BreakableStore()
     let source = CountedSource()
 
-    @Test func theStoreOfTheExampleIsOne() async throws { try await checkTierStore(MemoryTierStore()) }
+    @Test func exampleStorePassesCheckTierStore() async throws { try await checkTierStore(MemoryTierStore()) }
 
-    @Test func theCheckFindsMistakes() async throws {
+    @Test func checkTierStoreDetectsAFaultyStore() async throws {
         final class Careless: TierStore {
             let memory = Lock<[[UInt8]: [UInt8]]>([:])
             func connect() async throws -> String { "careless" }
@@ -51,8 +51,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In caches without a loader, too, as those of nodes are.
-    @Test func evictedValuesComeBack() async throws {
+    /// Read-through also works in caches without a loader, such as those of nodes.
+    @Test func evictedValuesAreReadFromTheTier() async throws {
         let filler = String(repeating: "x", count: 2000)
         try await withPeers(1, memory: 2, hasLoader: false) { peers, caches in
             for key in 0..<2000 { try await caches[0].set(key, "\(key) \(filler)") }
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func clearingIsForGood() async throws {
+    @Test func removeAllSurvivesARestart() async throws {
         for key in 0..<50 { source[key] = "old" }
         try await withPeers(2) { peers, caches in
             for key in 0..<50 { try await caches[0].expect(key, "old") }
@@ -82,8 +82,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The cache's floor is what a full server drops first where hardly anything is missed, and without it no entry counted after a restart.
-    @Test func aFloorThatWasDroppedIsWrittenAnew() async throws {
+    /// If misses are rare, the cache's watermark is the first key that a full server evicts. Without it, no entry would be valid after a
+    /// restart.
+    @Test func evictedWatermarkIsRewritten() async throws {
         let floor = TierNames(cluster: "test", cache: "c").floor
         try await withPeers(2, hasLoader: false) { peers, caches in
             for key in 0..<50 { try await caches[0].set(key, "removed") }
@@ -98,8 +99,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Recorded from the last release, which named a Redis server by its `run_id` alone. Its peers must find what is written beside them, too.
-    @Test func whatTheLastReleaseHasStoredIsRead() async throws {
+    /// These records come from the last release, which identified a Redis server by its `run_id` alone. Peers of that release must also be
+    /// able to read new records.
+    @Test func recordsAreCompatibleWithTheLastRelease() async throws {
         let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierNames(cluster: "test", cache: "c")
         let floor = "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000" + run.utf8.map { String($0, radix: 16) }.joined()
         let entries = [
@@ -128,7 +130,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func changesInPlaceBeginWithWhatTheTierHas() async throws {
+    @Test func updateStartsFromTheValueInTheTier() async throws {
         try await withPeers(2, hasLoader: false) { peers, caches in
             for key in 0..<20 { try await caches[0].set(key, "1", ttl: .seconds(600)) }
         }
@@ -146,7 +148,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func timesToLiveGoOn() async throws {
+    @Test func ttlKeepsRunningAcrossRestarts() async throws {
         source[1] = "loaded"
         try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
             try await caches[0].expect(1, "loaded")
@@ -165,7 +167,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func cachesCanDoWithout() async throws {
+    @Test func tierOptionDisablesTheTierAndIsValidated() async throws {
         source[1] = "loaded"
         try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
             let reads = store.reads
@@ -183,8 +185,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner may be a node, which has no loaders.
-    @Test func whoHasTheLoaderLoadsWhenTheTierHasNothing() async throws {
+    /// The owner may be a node, and nodes have no loaders.
+    @Test func callerWithALoaderLoadsOnATierMiss() async throws {
         source[1] = "loaded"
         for key in 0..<40 { source[key] = "loaded \(key)" }
         let source = source, store = store

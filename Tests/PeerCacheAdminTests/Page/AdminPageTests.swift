@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What the pages say of each state. `PEERCACHE_PAGES=FOLDER` writes them there, to be looked at in a browser.
+/// Tests the admin pages for each cluster state. Set `PEERCACHE_PAGES=FOLDER` to write the pages to a folder for viewing in a browser.
 @Suite(.parallel) struct AdminPageTests {
     private func page(_ fixture: ClusterFixture) throws -> String {
         let page = AdminPage(fixture.status, now: "14:03:27")
@@ -44,17 +44,17 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [
-        (ClusterFixture.three, "All 3 peers are well"), (.fifty, "All 50 peers are well"), (.dead, "web-3 died"),
-        (.deploy, "web-5 is leaving"), (.divided, "The peers are divided"), (.alone, "One peer, and it is well"),
-        (.empty, "All 3 peers are well"), (.names, "All 4 peers are well"), (.failing, "Loads of 2 caches fail"),
-        (.full, "sessions loses values, as the memory is full"), (.advised, "products costs more than it saves"),
+        (ClusterFixture.three, "All 3 peers are healthy"), (.fifty, "All 50 peers are healthy"), (.dead, "web-3 died"),
+        (.deploy, "web-5 is leaving"), (.divided, "The cluster is partitioned"), (.alone, "The only peer is healthy"),
+        (.empty, "All 3 peers are healthy"), (.names, "All 4 peers are healthy"), (.failing, "Loads are failing in 2 caches"),
+        (.full, "sessions is losing values because memory is full"), (.advised, "products costs more than it saves"),
         (.nodes, "Entries are being evicted from redis-5"),
-    ]) func theFirstThingSaidIsTheMostUrgent(_ fixture: ClusterFixture, _ title: String) throws {
+    ]) func mostUrgentFindingComesFirst(_ fixture: ClusterFixture, _ title: String) throws {
         #expect(fixture.status.findings.first?.title == title)
         #expect(try page(fixture).contains("<b>\(title)</b>"))
     }
 
-    @Test(arguments: ClusterFixture.allCases) func eachFindingSaysWhetherAnythingIsToBeDone(_ fixture: ClusterFixture) {
+    @Test(arguments: ClusterFixture.allCases) func everyFindingStatesWhetherActionIsNeeded(_ fixture: ClusterFixture) {
         let findings = fixture.status.findings, levels = findings.map(\.level)
         #expect(levels == levels.sorted(by: >), "what needs a person comes first")
         for finding in findings {
@@ -63,42 +63,42 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The database is down, and a peer has crashed, whom something starts again.
-    @Test func oneCauseIsOneFinding() throws {
+    /// In this fixture the database is down, and one peer has crashed recently enough that a restart is still expected.
+    @Test func failuresWithOneCauseShareOneFinding() throws {
         let findings = ClusterFixture.failing.status.findings
-        #expect(findings.map(\.title) == ["Loads of 2 caches fail", "web-3 died"])
+        #expect(findings.map(\.title) == ["Loads are failing in 2 caches", "web-3 died"])
         let detail = try #require(findings.first?.detail)
         #expect(detail.contains("users, products") && detail.contains("“connection refused by 10.0.0.7:5432, try 0”"), "\(detail)")
-        #expect(detail.hasSuffix("Readers get older values for another 58 min."), "\(detail)")
+        #expect(detail.hasSuffix("Stale values can be served for another 58 min."), "\(detail)")
         var status = ClusterFixture.failing.status
         for index in status.members.indices {
             status.members[index].told { $0.caches[0].failure = .init(text: "disk full", seconds: 9, staleSeconds: 0) }
         }
-        #expect(status.findings.prefix(2).map(\.title).sorted() == ["Loads of products fail", "Loads of users fail"])
-        #expect(status.findings.contains { $0.detail.hasSuffix("Reads that find no value fail.") })
+        #expect(status.findings.prefix(2).map(\.title).sorted() == ["Loads are failing in products", "Loads are failing in users"])
+        #expect(status.findings.contains { $0.detail.hasSuffix("Reads fail on a cache miss.") })
     }
 
-    @Test func whoDiedAndIsNotBackNeedsAPerson() {
+    @Test func deadPeerThatDoesNotRestartNeedsAction() {
         var status = ClusterFixture.dead.status
         #expect(status.findings.first?.level == .moving)
         status.members[2].lose(cause: .crashed, seconds: 200)
         #expect(status.findings.first?.level == .wrong && status.findings.first?.title == "web-3 died")
     }
 
-    @Test func removalsThatNoOwnerHasConfirmedAreAFinding() {
+    @Test func unacknowledgedRemovalsAreAFinding() {
         var status = ClusterFixture.three.status
         status.members[0].told { $0.unconfirmedRemovals = 0 }
         #expect(status.findings.allSatisfy { $0.level == .good })
         for index in 0..<2 { status.members[index].told { $0.unconfirmedRemovals = 6 } }
-        #expect(status.findings.map(\.title) == ["12 removals wait for an owner"])
+        #expect(status.findings.map(\.title) == ["12 invalidations are unacknowledged"])
     }
 
-    @Test func aStoreFullOfWhatNobodyReadsIsAFinding() {
+    @Test func storeFullOfUnreadEntriesIsAFinding() {
         #expect(
             ClusterFixture.full.status.findings.map(\.title) == [
-                "sessions loses values, as the memory is full", "products fills the memory, and is hardly read",
+                "sessions is losing values because memory is full", "products fills the memory but is rarely read",
             ])
-        // A full store that is read is normal, and so are evictions of what can be loaded again.
+        // A full store is normal if its entries are read, and so is evicting values that can be reloaded.
         var status = ClusterFixture.three.status
         for index in status.members.indices {
             status.members[index].told { status in
@@ -112,7 +112,7 @@ import PeerCacheTestTraits
     @Test func evictionsWithoutALoaderNameThePeerAndTheRate() throws {
         var status = ClusterFixture.nodes.status
         let finding = try #require(status.findings.first), page = AdminPage(status, now: "")
-        #expect(status.findings.count == 1 && finding.toDo.hasSuffix("raise --memory."))
+        #expect(status.findings.count == 1 && finding.toDo.hasSuffix("increase --memory."))
         #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
         #expect(page.overview.text.contains("7 evictions/s") && page.overview.text.contains("<td>7/s</td>"))
         #expect(page.cache(name: "redis-5")?.1.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
@@ -144,7 +144,7 @@ import PeerCacheTestTraits
         #expect(status.findings.first?.detail == "The connection limit was reached on This proxy.")
     }
 
-    /// Peers of before tell all that they read.
+    /// Peers of earlier versions report all their hot keys, even secret ones.
     @Test func secretKeysOfEarlierVersionsAreNotShown() throws {
         let fixture = ClusterFixture.three, key = "c81e728d"
         #expect(AdminPage(fixture.status, now: "").overview.text.contains(key))
@@ -156,7 +156,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func keysWithLineBreaksAreText() throws {
+    @Test func keysWithLineBreaksAreEscaped() throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let cache = peer.cache("c", key: String.self, value: String.self).core
         #expect(RecentFigures.describe(key: Array("/page\n1ab2\t=é".utf8), of: cache.types) == "/page\\n1ab2\\t=é")
@@ -164,7 +164,7 @@ import PeerCacheTestTraits
         #expect(KeyText(Array("a\nb".utf8), isSecret: false).description == #""a\nb""#)
     }
 
-    @Test func aPeerSaysHowManyConnectionsAreNotEncrypted() throws {
+    @Test func peerPageShowsUnencryptedConnections() throws {
         var status = ClusterFixture.three.status
         func connections(_ plain: Int?) throws -> Bool {
             status.members[0].told { $0.plainConnections = plain }
@@ -174,42 +174,42 @@ import PeerCacheTestTraits
         for plain in [nil, 0, 1] as [Int?] { #expect(try connections(plain)) }
     }
 
-    @Test func namesStayText() throws {
+    @Test func namesAreEscaped() throws {
         let page = try page(.names)
         #expect(!page.contains("<script") && !page.contains("<img") && !page.contains("<b>shop") && !page.contains("\u{202E}"))
         #expect(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;") && page.contains("&lt;img src=x onerror=alert(1)&gt;"))
     }
 
-    @Test func everyPeerHasItsPlaceInTheOrderOfNames() throws {
+    @Test func peersAreListedInNameOrder() throws {
         let page = AdminPage(ClusterFixture.fifty.status, now: "").overview.text
         let places = try (1...50).map { try #require(page.range(of: "<bdi>web-\($0)</bdi>")).lowerBound }
         #expect(places == places.sorted())
     }
 
-    @Test func whoDoesNotAnswerHasAPageToo() throws {
+    @Test func unresponsivePeerHasAPage() throws {
         let status = ClusterFixture.deploy.status, page = AdminPage(status, now: "")
-        #expect(page.peer(id: status.members[5].id)?.1.text.contains("does not answer") == true)
+        #expect(page.peer(id: status.members[5].id)?.1.text.contains("is not responding") == true)
         #expect(page.peer(id: "nobody") == nil && page.cache(name: "none") == nil)
     }
 
-    @Test func aReplacedPeerIsNotMournedTwice() {
+    @Test func replacedPeerIsNotReportedAsDead() {
         var status = ClusterFixture.dead.status
         #expect(status.lost.count == 1)
         status.members[3].name = "web-3"
         #expect(status.lost.isEmpty && !status.findings.contains { $0.title.contains("died") })
     }
 
-    @Test func whoLostMostOthersMayBeCutOff() {
+    @Test func peerThatLostMostMembersIsReportedAsIsolated() {
         var status = ClusterFixture.three.status
         for index in [1, 2] { status.members[index].lose(cause: .silent, seconds: 20) }
-        #expect(status.findings.first?.title == "This peer may be cut off")
-        // They were started anew, twice.
+        #expect(status.findings.first?.title == "This peer may be partitioned")
+        // The members have restarted twice, so the list also contains their earlier incarnations.
         status.members += status.members
         status.members += ClusterFixture.three.status.members[1...]
         #expect(!status.isCutOff && status.findings.allSatisfy { $0.level == .good })
     }
 
-    @Test func numbersInNamesCountAsSuch() throws {
+    @Test func numbersInNamesSortNumerically() throws {
         var status = ClusterFixture.three.status
         for (index, name) in ["shop-10", "shop-9", "shop-2"].enumerated() { status.members[index].name = name }
         let text = AdminPage(status, now: "").overview.text
@@ -217,7 +217,7 @@ import PeerCacheTestTraits
         #expect(places == places.sorted())
     }
 
-    @Test func longNamesAreToldApart() {
+    @Test func longNamesAreShortenedToDistinctSuffixes() {
         var status = ClusterFixture.three.status
         let names = ["shop-frontend-7d9c5bfb8f-x2x9k", "shop-frontend-7d9c5bfb8f-a1b2c", "<the only one of its kind>"]
         for (index, name) in names.enumerated() { status.members[index].name = name }
@@ -225,7 +225,7 @@ import PeerCacheTestTraits
         #expect(names.map(page.short) == ["…x2x9k", "…a1b2c", names[2]])
     }
 
-    @Test func keysAreReadAsTyped() {
+    @Test func keysAreParsedInTheSelectedFormat() {
         #expect(TypedKey(form: .text, key: "é").bytes == [0xC3, 0xA9])
         #expect(TypedKey(form: .integer, key: " -2 ").bytes == (-2).keyBytes)
         #expect(TypedKey(form: .integer, key: "18446744073709551615").bytes == UInt64.max.keyBytes)
@@ -236,7 +236,7 @@ import PeerCacheTestTraits
         #expect(TypedKey(form: .integer, key: "1.5").bytes == nil && TypedKey(form: .uuid, key: "1").bytes == nil)
     }
 
-    @Test func figuresHaveThreeDigitsAtMost() {
+    @Test func numbersAreFormattedWithAtMostThreeDigits() {
         #expect([0, 7, 999, 999.6, 1500, 43_210, 1_234_567].map { Figures.count($0) } == ["0", "7", "999", "1k", "1.5k", "43k", "1.2M"])
         #expect([0.04, 99.95, 100, 50, 99.5].map { Figures.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"])
         #expect([nil, 100_000, 1_250_000, 999_900_000].map { Figures.duration(nanoseconds: $0) } == ["–", "100 µs", "1.2 ms", "1 s"])
@@ -246,7 +246,7 @@ import PeerCacheTestTraits
             ])
     }
 
-    @Test func keysThatAreReadMuchAreFound() {
+    @Test func hotKeysAreDetected() {
         let keys = HotKeys()
         for round in 0..<64_000 {
             keys.read(round % 4 == 0 ? [1] : Array("\(round)".utf8), .init(0))
@@ -256,8 +256,8 @@ import PeerCacheTestTraits
         #expect((0.15...0.35).contains(top.first?.share ?? 0))
     }
 
-    /// So many samples that only a part of them counts.
-    @Test func keysAreFoundAmongVeryManyReads() {
+    /// There are so many samples here that only some of them are counted.
+    @Test func hotKeysAreDetectedAtHighReadRates() {
         let keys = HotKeys()
         for round in 0..<150_000 {
             let bytes: [UInt8] = round.isMultiple(of: 3) ? [1] : Array("\(round)".utf8)

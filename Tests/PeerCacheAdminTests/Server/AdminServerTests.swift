@@ -10,7 +10,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// The port as callers meet it.
+/// Tests the admin server over real connections.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct AdminServerTests {
     private static let token = "a token of the tests"
 
@@ -34,7 +34,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func probesNeedNoTokenAndLearnOnlyTheStatus() async throws {
+    @Test func probesNeedNoTokenAndRevealOnlyTheStatus() async throws {
         try await withAdmin(token: Self.token.replacing(" ", with: "-")) { _, port in
             for path in ["/healthz", "/readyz"] {
                 let answer = try await RawRequest.ask(port, "GET \(path) HTTP/1.1\r\nHost: pod.example\r\n\r\n")
@@ -50,7 +50,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whoIsNotReadySaysSo() async throws {
+    @Test func readinessProbeFailsWhileThePeerIsNotReady() async throws {
         let configuration = testConfiguration {
             $0.admin = .init(port: 0)
             $0.identity.weight = 0
@@ -62,15 +62,15 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func anotherNameIsNotAnswered() async throws {
+    @Test func unknownHostIsRejected() async throws {
         try await withAdmin { _, port in
             let answer = try await RawRequest.ask(port, "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n")
             #expect(answer.hasPrefix("HTTP/1.1 421"))
         }
     }
 
-    /// Whatever somebody calls a cluster, a peer, a zone, a cache or a key.
-    @Test func namesAreTextAndValuesNeverAppear() async throws {
+    /// Peer, zone, cache and key names may contain arbitrary text, including markup.
+    @Test func namesAreEscapedAndValuesNeverAppear() async throws {
         let evil = "\"'><script>alert(1)</script><img src=x onerror=alert(2)>"
         try await withAdmin(
             of: 2,
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Of a cache that says so: neither in what is read most, nor in what a form was sent, nor in the text of an error.
+    /// With `keysAreSecret`, a key must not appear in the hot key list, in the response to the lookup form or in an error message.
     @Test func secretKeysAppearNowhere() async throws {
         let secret = "8d1f0c3a-session"
         try await withAdmin { peers, port in
@@ -141,7 +141,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whileStrangersPushOutTheSessionsThePageIsNotGreen() async throws {
+    @Test func pageWarnsWhenUnreadEntriesEvictSessions() async throws {
         try await withAdmin(configure: { $0.memory = .megabytes(2) }) { peers, port in
             let pages = peers[0].cache("pages", key: String.self, value: [UInt8].self)
             let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self, options: .init(copies: 3, ackedBy: 2))
@@ -153,16 +153,16 @@ import PeerCacheTestTraits
                 for offset in 0..<500 { _ = try await pages.getOrLoad("/login?utm=\(number + offset)") { value } }
                 number += 500
                 page = try await RawRequest.get(port, "/")
-                return page.contains("<b>pages fills the memory, and is hardly read</b>")
+                return page.contains("<b>pages fills the memory but is rarely read</b>")
             }
-            #expect(page.contains("<b>sessions loses values, as the memory is full</b>"))
+            #expect(page.contains("<b>sessions is losing values because memory is full</b>"))
         }
     }
 
-    @Test func manyIdleConnectionsKeepNobodyOut() async throws {
+    @Test func idleConnectionsDoNotBlockNewClients() async throws {
         try await withAdmin { _, port in
             try await RawRequest.blocking {
-                // They say nothing, or begin and go on for ever.
+                // These connections either send nothing or start a request that they never finish.
                 let idle = try (0..<3 * AdminServer.connectionsMax).map { _ in try RawRequest(port: port) }
                 for (index, connection) in idle.enumerated() where index.isMultiple(of: 2) {
                     connection.send("GET /healthz HTTP/1.1\r\nX: ")
@@ -171,7 +171,7 @@ import PeerCacheTestTraits
                 probe.send("GET /healthz HTTP/1.1\r\n\r\n")
                 let answer = try probe.readAll()
                 #expect(answer.hasPrefix("HTTP/1.1 200"))
-                // All of them are closed by the server: the first as there are too many, the last as they take too long.
+                // The server closes them all: the oldest because of the connection limit, and the rest because they time out.
                 for connection in idle {
                     let answer = try connection.readAll()
                     #expect(answer.isEmpty)
@@ -180,7 +180,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whoKeepsAConnectionAfterTheAnswerKeepsNobodyOut() async throws {
+    @Test func connectionsLeftOpenAfterTheResponseDoNotBlockNewClients() async throws {
         try await withAdmin { _, port in
             try await RawRequest.blocking {
                 let answered = try (0..<3 * AdminServer.connectionsMax).map { _ in
@@ -208,7 +208,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aTakenPortIsSaidAndTheNextPeerMayHaveItWhenTheFirstHasStopped() async throws {
+    @Test func portInUseIsReportedAndIsReusableAfterStop() async throws {
         var port = 0
         try await withAdmin { _, taken in
             port = taken
@@ -219,7 +219,7 @@ import PeerCacheTestTraits
         try await runAlone(testConfiguration { $0.admin = .init(port: port) }) { peer in #expect(peer.adminAddress == "127.0.0.1:\(port)") }
     }
 
-    @Test func eventLoopsThatWereShutDownAreNoticed() async throws {
+    @Test func shutDownEventLoopGroupIsRejected() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         try await group.shutdownGracefully()
         let peer = try CachePeer(
@@ -231,21 +231,21 @@ import PeerCacheTestTraits
         #expect(error?.message.contains("eventLoopGroup") == true)
     }
 
-    @Test func allPeersAreShownAlsoThoseThatTellNothing() async throws {
+    @Test func peersThatReportNoStatusAreStillListed() async throws {
         try await withAdmin(of: 3, configure: { $0.identity.name = "web-\(Int.random(in: 100...999))" }) { peers, port in
             let page = try await RawRequest.get(port, "/")
-            #expect(page.contains("All 3 peers are well"), "\(page)")
+            #expect(page.contains("All 3 peers are healthy"), "\(page)")
             for peer in peers { #expect(page.contains("/peers/\(peer.id)")) }
             try await ScriptedPeer.join(peers[0], weight: 0, script: { $0 == .status ? .overloaded : nil }) { other, _ in
                 try await eventually("it is shown") {
                     let page = try await RawRequest.get(port, "/")
-                    return page.contains("/peers/\(other.id)") && page.contains("tells nothing")
+                    return page.contains("/peers/\(other.id)") && page.contains("no status")
                 }
             }
         }
     }
 
-    @Test func noPeerCanBreakThePageByWhatItTells() async throws {
+    @Test func malformedPeerStatusDoesNotBreakThePage() async throws {
         var status = try #require(ClusterFixture.three.status.told.first)
         status.window = 0
         (status.storeBytes, status.storeLimit, status.seconds, status.unsettled) = (.max, 1, .min, .max)

@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCacheAdmin
 import PeerCacheTestTraits
 
-/// Each advice is given for figures that call for it, names its remedy, and can be silenced.
+/// Each kind of advice appears when the statistics call for it, names a remedy and can be silenced.
 @Suite(.parallel) struct AdviceTests {
     private func status(_ change: (inout PeerStatus) -> Void) -> ClusterStatus {
         var status = ClusterFixture.three.status
@@ -27,59 +27,59 @@ import PeerCacheTestTraits
         #expect(AdviceKind.allCases.map(\.rawValue) == CachePeerConfiguration.Advice.allCases.map(\.rawValue))
     }
 
-    @Test func nothingIsSaidOfAClusterThatIsWell() {
+    @Test func healthyClusterGetsNoAdvice() {
         #expect(status { $0.caches[0].costs = Self.costs }.findings.map(\.level) == [.good])
         #expect(ClusterFixture.three.status.findings.map(\.level) == [.good])
     }
 
-    @Test func aCacheThatCostsMoreThanItsLoader() {
+    @Test func advisesAgainstACacheThatCostsMoreThanItsLoader() {
         let useless = status { $0.caches[0].costs = .init(readSeconds: 900, loadSeconds: 1, isUseless: true) }
-        expect(.uselessCache, "do without", useless)
-        // At one of the peers it has not lasted.
+        expect(.uselessCache, "remove this cache", useless)
+        // There is no advice if the condition has not persisted on every peer.
         var brief = useless
         brief.members[1].told { $0.caches[0].costs?.isUseless = false }
         #expect(brief.findings.map(\.level) == [.good])
     }
 
-    @Test func aLoaderThatIsSlowerThanReadersWait() {
+    @Test func advisesWhenTheLoaderIsSlowerThanSoftTimeout() {
         let slow = status { status in
             status.caches[0].costs = .init(readSeconds: 1, loadSeconds: 100, softMilliseconds: 20)
             status.caches[0].loaders = [0, 0, 0, 900, 100] + [UInt64](repeating: 0, count: status.caches[0].loaders.count - 5)
         }
         expect(.softTimeout, "`softTimeout`", slow)
-        // They do not wait at all.
+        // With a `softTimeout` of zero, readers never wait for the loader.
         var zero = slow
         for index in zero.members.indices { zero.members[index].told { $0.caches[0].costs?.softMilliseconds = 0 } }
         #expect(zero.findings.map(\.level) == [.good])
     }
 
-    @Test func memoryThatWouldHelp() {
+    @Test func advisesMoreMemoryIfItWouldAddHits() {
         let reads = ClusterFixture.three.status.told[0].caches.reduce(0.0) { $0 + Double($1.readCount) }
         let full = status { status in
             (status.storeBytes, status.hitsLostByHalf, status.hitsGainedByDouble) = (status.storeLimit, reads / 10, reads / 12)
             status.caches[0].misses += UInt64(reads / 5)
         }
         expect(.moreMemory, "`memory`", full)
-        #expect(AdminPage(full, now: "").overview.text.contains("Hits with half the memory: "))
+        #expect(AdminPage(full, now: "").overview.text.contains("Hit ratio with half the memory: "))
         var roomy = full
         for index in roomy.members.indices { roomy.members[index].told { $0.storeBytes = $0.storeLimit / 2 } }
         #expect(roomy.findings.map(\.level) == [.good])
     }
 
-    /// One cache is loaded by reads that begin elsewhere, another one has no loader: neither hides the misses of the other.
-    @Test func hitsOfAllCachesAreThoseOfEach() {
+    /// One cache loads for reads that start on other peers, and the other has no loader. Neither may hide the other's misses in the total.
+    @Test func totalHitsAreTheSumOfPerCacheHits() {
         var loaded = CacheSum(name: "loaded", isStrict: false, copies: 1), sessions = loaded
         (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)
         #expect(ClusterStatus.all([loaded, sessions]).hits == 90)
     }
 
-    @Test func whatHappensComesFirst() {
+    @Test func ongoingChangesAreListedBeforeAdvice() {
         var status = status { $0.settings = .init(hasShortSecret: true) }
         status.members[2].status = .leaving
         #expect(status.findings.map(\.level) == [.moving, .advice])
     }
 
-    @Test func copiesInOneZone() {
+    @Test func advisesWhenAllReplicasAreInOneZone() {
         var status = ClusterFixture.three.status
         for index in status.members.indices { status.members[index].zone = "eu-1a" }
         expect(.oneZone, "another zone", status)
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         #expect(status.findings.map(\.level) == [.good])
     }
 
-    @Test func aShortSecret() {
+    @Test func advisesAgainstAShortSecret() {
         expect(.shortSecret, "32 random bytes", status { $0.settings = .init(hasShortSecret: true) })
     }
 }

@@ -13,7 +13,7 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
     private let page = Page(title: "Kettles", lines: (0..<200).map { "a line of text, number \($0)" })
 
     #if Zstd
-    @Test func compressedValuesComeBackAndAreSmaller() throws {
+    @Test func compressedValuesRoundTripAndAreSmaller() throws {
         let plain = ValueCodec<Page>.json, codec = plain.compressed()
         let bytes = try codec.encode(page)
         #expect(bytes.readableBytes < (try plain.encode(page).readableBytes) / 3)
@@ -21,7 +21,7 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
         #expect(codec.name == "json+zstd")
     }
 
-    @Test func whatDoesNotGetSmallerStaysAsItIs() throws {
+    @Test func smallOrIncompressibleValuesAreStoredUncompressed() throws {
         let codec = ValueCodec<[UInt8]>.bytes.compressed(above: 100)
         var number: UInt32 = 1
         let noise = (0..<5000).map { _ -> UInt8 in
@@ -32,14 +32,14 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
             #expect(try codec.encode(value).readableBytes == value.count)
             #expect(try codec.decode(codec.encode(value)) == value)
         }
-        // By itself it looks like something compressed.
+        // This value starts with the zstd magic number, so it could be mistaken for compressed data.
         let marked: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd, 1, 2, 3]
         #expect(try codec.decode(codec.encode(marked)) == marked)
         #expect(try codec.decode(codec.encode(marked + noise)) == marked + noise)
     }
 
     /// Peers compare versions without decoding the value.
-    @Test func aVersionStaysInFront() throws {
+    @Test func versionPrefixStaysUncompressed() throws {
         for codec in [ValueCodec<Page>.json.versioned { $0.version }.compressed(), .json.compressed().versioned { $0.version }] {
             var bytes = try codec.encode(page)
             #expect(try codec.decode(bytes) == page && bytes.readableBytes < 2000)
@@ -47,7 +47,7 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
         }
     }
 
-    @Test func nothingInflatesWithoutLimit() throws {
+    @Test func decompressedSizeIsLimited() throws {
         let zeros = [UInt8](repeating: 0, count: 1 << 20), large = ValueCodec<[UInt8]>.bytes.compressed()
         let bytes = try large.encode(zeros)
         #expect(bytes.readableBytes < 1000)
@@ -61,7 +61,7 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
     #endif
 
     #if SwiftProtobuf
-    @Test func messagesOfSwiftProtobufComeBack() throws {
+    @Test func protobufMessagesRoundTrip() throws {
         let codec = ValueCodec<Google_Protobuf_StringValue>.protobuf, value = Google_Protobuf_StringValue("text")
         let bytes = try codec.encode(value)
         #expect(Array(bytes.readableBytesView) == [0x0a, 4] + Array("text".utf8))

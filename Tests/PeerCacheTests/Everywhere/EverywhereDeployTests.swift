@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Deploys that change the stored properties of an `everywhere` value.
+/// Tests deploys that change the stored properties of an `everywhere` value.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct EverywhereDeployTests {
     enum Before {
         struct Rule: Codable, Sendable { var name = "" }

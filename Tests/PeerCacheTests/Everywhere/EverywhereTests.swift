@@ -16,7 +16,7 @@ import PeerCacheTestTraits
     }
     struct Down: Error {}
 
-    /// Where the settings come from.
+    /// A data source for the settings that counts its loads and can be made to fail.
     final class Source: Sendable {
         let version = Atomic(1), loads = Atomic(0), isDown = Atomic(false)
 
@@ -32,10 +32,10 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func allHaveWhatOneHasLoaded() async throws {
+    @Test func valueLoadedByOnePeerReachesAllPeers() async throws {
         let source = Source()
         try await withTestCluster(3, prepare: { source.settings($0) }) { cluster in
-            // Ready, so they have it.
+            // A peer reports ready only once it has the value.
             #expect(cluster.peers.map { source.settings($0).value.version } == [1, 1, 1])
             let loads = source.loads.load(ordering: .relaxed)
             for version in 2...5 {
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theLastValueOutlivesTheDatabase() async throws {
+    @Test func lastValueSurvivesADatabaseOutage() async throws {
         let source = Source()
         try await withTestCluster(2, prepare: { source.settings($0) }) { cluster in
             source.isDown.store(true, ordering: .relaxed)
@@ -64,14 +64,14 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aKilledOrDividedClusterEndsWithOneValue() async throws {
+    @Test func valueConvergesAfterCrashesAndPartitions() async throws {
         let source = Source()
         try await withTestCluster(4, prepare: { source.settings($0) }) { cluster in
             for version in 2...4 {
                 source.version.store(version, ordering: .relaxed)
                 let peer = cluster.peers[0], reloading = Task { try await source.settings(peer).reload() }
                 try await ClusterClock.sleep(for: .milliseconds(version))
-                try await cluster.kill(cluster.peers[version % 3])  // the one that reloads, or another one
+                try await cluster.kill(cluster.peers[version % 3])  // This may or may not be the reloading peer.
                 reloading.cancel()
                 _ = await reloading.result
                 try await cluster.join()
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aPeerThatIsAloneLoads() async throws {
+    @Test func standalonePeerLoadsTheValue() async throws {
         let clock = ManualClock(), peer = try CachePeer.alone(clock: clock), source = Source(), settings = source.settings(peer)
         try await settings.reload()
         #expect(settings.value.version == 1)
@@ -164,7 +164,7 @@ import PeerCacheTestTraits
         try await expectError(.shuttingDown) { try await settings.waitUntilLoaded() }
     }
 
-    @Test func impossibleValuesAreRefused() async throws {
+    @Test func invalidRegistrationsAreRejected() async throws {
         let peer = try CachePeer.alone()
         func code(_ name: String, _ refreshEvery: Duration = .seconds(1)) async -> PeerCacheError.Code? {
             let value = peer.everywhere(name, initially: 7, refreshEvery: refreshEvery) { 8 }
@@ -184,7 +184,7 @@ import PeerCacheTestTraits
         #expect(await code("free") == nil)
     }
 
-    /// Names, types and stamps that no peer would send: nothing is stored, and the value stays.
+    /// Sends names, types and stamps that no real peer would send. The receiver must store nothing and keep its value.
     @Test func badRequestsChangeNothing() async throws {
         let source = Source()
         try await withTestCluster(2, prepare: { source.settings($0) }) { cluster in
@@ -209,8 +209,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An object that is replaced while others read it is whole, and gone in the end.
-    @Test(.realTime) func readersSeeWholeValues() async throws {
+    /// Concurrent readers must never see a partially replaced value, or an older value after a newer one.
+    @Test(.realTime) func concurrentReadersSeeConsistentValues() async throws {
         let peer = try CachePeer.alone(), source = Source()
         let value = peer.everywhere("pairs", initially: [0, 0], refreshEvery: .seconds(60)) {
             let number = source.loads.add(1, ordering: .relaxed).newValue

@@ -7,11 +7,11 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Loaders that take many keys.
+/// Tests batch loaders, which load many keys in one call.
 @Suite(.simulated) struct BatchTests {
     struct Failure: Error {}
 
-    /// Notes the keys of each call.
+    /// A fake database that records the keys of each query.
     private final class Database: Sendable {
         private let state = Lock<(queries: [[Int]], isDown: Bool)>(([], false))
 
@@ -21,7 +21,7 @@ import PeerCacheTestTraits
             set { state.withLock { $0.isDown = newValue } }
         }
 
-        /// Odd keys have a value.
+        /// Returns values for the odd keys only.
         func rows(_ keys: [Int]) throws -> [Int: Loaded<String>] {
             state.withLock { $0.queries.append(keys) }
             if isDown { throw Failure() }
@@ -35,13 +35,13 @@ import PeerCacheTestTraits
         ) { try database.rows($0) }
     }
 
-    @Test func getManyIsOneQueryAtEachOwner() async throws {
+    @Test func getManyRunsOneQueryPerOwner() async throws {
         try await withCluster(of: 2) { peers in
             let database = Database(), caches = peers.map { cache($0, database) }
             let values = try await caches[0].getMany(0..<200)
             #expect(values.count == 100 && values.allSatisfy { $0.value == "row \($0.key)" })
             #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<200), "each key once")
-            // Two, unless the machine stood still meanwhile.
+            // There are two queries unless the machine stalled during the call.
             #expect(database.queries.count <= 6, "\(database.queries.map(\.count))")
             let before = database.queries.count
             #expect(try await caches[1].getMany(0..<200).count == 100)
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func noCallHasMoreKeysThanItMay() async throws {
+    @Test func batchSizeIsLimited() async throws {
         try await withCluster(of: 1) { peers in
             let database = Database(), cache = cache(peers[0], database, batch: 30)
             let values = try await cache.getMany(0..<100)
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aQueryThatThrowsLeavesNoKeyWithoutAValue() async throws {
+    @Test func failedQueryIsNotCachedAsAbsent() async throws {
         try await withCluster(of: 1) { peers in
             let database = Database(), cache = cache(peers[0], database)
             database.isDown = true
@@ -81,7 +81,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A removal while a query runs makes the result of its key void, and no other's.
+    /// A removal during a query discards the result for that key only.
     @Test func eachKeyHasItsOwnLease() async throws {
         try await withCluster(of: 1) { peers in
             let calls = Lock(0), isOpen = Lock(false)
@@ -107,7 +107,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whoIsCancelledLeavesTheOthersTheirQuery() async throws {
+    @Test func cancellingOneCallerDoesNotCancelTheBatch() async throws {
         let calls = Lock(0), isOpen = Lock(false)
         let batcher = LoadBatcher<Int, String>(countMax: 2, TaskOwner(countMax: 10)) { keys in
             calls.withLock { $0 += 1 }
@@ -122,8 +122,8 @@ import PeerCacheTestTraits
         #expect(try await first.value == "one")
     }
 
-    /// Swift holds both strings for equal; they are two keys.
-    @Test func keysThatLookAlikeGetTheirOwnValues() async throws {
+    /// Swift compares the two strings as equal, but their bytes differ, so they are distinct keys.
+    @Test func canonicallyEquivalentKeysGetTheirOwnValues() async throws {
         let forms = ["caf\u{e9}", "cafe\u{301}"]
         let cache = try CachePeer.alone().cache("files", key: String.self, value: [UInt8].self, codec: .bytes, batch: 100) { names in
             Dictionary(names.map { ($0, Loaded(Array($0.utf8))) }) { first, _ in first }

@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Reads that ask the owner of a key, and load nothing.
+/// Tests `getIfPresent`, which queries the key's owner but never loads.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct GetIfPresentTests {
     typealias Kind = LoadingFixture.Kind
 
@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func onlyWhatIsHeldIsFound(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func returnsOnlyCachedValues(kind: Kind) async throws {
         try await LoadingFixture.with(kind) { fixture in
             fixture.source.answers(.value("loaded"))
             for key in 0..<8 { try await expect(nil, key, fixture) }
@@ -31,7 +31,7 @@ import PeerCacheTestTraits
                 try await expect("set", key, fixture)
                 try await fixture.caches[0].remove(key)
                 try await expect(nil, key, fixture)
-                // Over its time to live, and held for a loader that fails.
+                // This entry has expired and is kept only as a fallback for a failing loader.
                 fixture.hold("old", key + 100, since: 90)
                 try await expect(nil, key + 100, fixture)
             }
@@ -39,9 +39,9 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func noLoadIsBegunOrWaitedFor(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func neitherStartsNorWaitsForALoad(kind: Kind) async throws {
         try await LoadingFixture.with(kind, { $0.refreshAt = 0.1 }) { fixture in
-            // A load that began would not end.
+            // From here on, any load hangs.
             fixture.source.answers(.silence)
             for key in 0..<8 {
                 fixture.hold("due", key, since: 50)
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Readers that waited for turns of their own would keep the queue of a key's updates alive.
+    /// If readers waited for the update lock, they would keep the key's update queue alive.
     @Test func readersDoNotQueueWithUpdates() async throws {
         try await withTestCluster(2) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
@@ -71,7 +71,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func copiesAnswerForAKilledOwner() async throws {
+    @Test func replicasServeReadsAfterTheOwnerIsKilled() async throws {
         let source = TestSource(), options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
         let make: @Sendable (CachePeer) -> Cache<Int, String> = { peer in
             peer.cache("c", key: Int.self, value: String.self, options: options) { _ in try await source.load() }

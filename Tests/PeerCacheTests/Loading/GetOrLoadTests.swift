@@ -8,12 +8,12 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Loaders of calls: they run where the call is made, one for each key in the whole cluster.
+/// Tests `getOrLoad`. Its closure runs in the caller's process, and only one closure per key runs in the whole cluster.
 @Suite(.simulated) struct GetOrLoadTests {
     typealias Kind = LoadingFixture.Kind
     struct Failure: Error {}
 
-    /// Counts closures, and holds them until the test lets them go.
+    /// Counts loader calls and suspends them until the test opens the gate.
     private final class Gate: Sendable {
         private let state = Lock<(calls: Int, isOpen: Bool)>((0, false))
         var calls: Int { state.withLock { $0.calls } }
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Reads of all peers wait for the key.
+    /// Waits until at least `count` reads across all peers have joined a running load.
     private func join(_ fixture: LoadingFixture, _ count: Int) async throws {
         try await eventually("\(count) wait") {
             fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) } >= count
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func aCallerThatIsCancelledHandsOn(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func waiterTakesOverFromACancelledCaller(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
                 let held = Gate(), next = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
@@ -105,8 +105,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The closure of a caller that has left does not run any more.
-    @Test func whoLeftTheLineHasNoTurn() async throws {
+    /// A cancelled waiter leaves the queue, so its closure must not run later.
+    @Test func cancelledWaiterNeverRunsItsClosure() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             for key in 0..<6 {
                 let held = Gate(), never = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
@@ -138,7 +138,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func anExpiredValueStandsInForAClosureThatThrows(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func staleValueIsServedIfTheClosureThrows(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
                 let cache = fixture.caches[key % fixture.caches.count]
@@ -157,7 +157,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: Kind.allCases) func thatThereIsNoValueIsRemembered(kind: Kind) async throws {
+    @Test(arguments: Kind.allCases) func absenceIsCached(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false, { $0.absentFor = .seconds(60) }) { fixture in
             let calls = Lock(0)
             for key in 0..<4 {
@@ -173,7 +173,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func theCallersLoaderComesBeforeTheCaches() async throws {
+    @Test func closureTakesPrecedenceOverTheCacheLoader() async throws {
         try await LoadingFixture.with(.fast) { fixture in
             fixture.source.answers(.value("cache's"))
             for key in 0..<6 {
@@ -181,7 +181,7 @@ import PeerCacheTestTraits
                 try await fixture.expect("call's", key)
             }
             #expect(fixture.source.loads == 0)
-            // Large values travel in chunks.
+            // Large values are sent in chunks.
             let large = String(repeating: "x", count: 400_000)
             for key in 10..<14 {
                 #expect(try await fixture.caches[0].getOrLoad(key) { large } == large)
@@ -191,8 +191,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A caller that hangs holds the others up for half of `loadTimeout`.
-    @Test func besideASlowCallerASecondOneLoads() async throws {
+    /// A hung caller blocks the other callers for half of `loadTimeout`.
+    @Test func secondCallerLoadsIfTheFirstIsSlow() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false, { $0.loadTimeout = .seconds(4) }) { fixture in
             let slow = Gate(), fast = Gate()
             fast.open()
@@ -205,7 +205,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aCallerThatDiesHandsOn() async throws {
+    @Test func waiterTakesOverWhenTheLoadingPeerStops() async throws {
         try await withCluster(of: 2) { peers in
             func cache(_ peer: CachePeer) -> Cache<Int, String> {
                 peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))

@@ -5,9 +5,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Loaders that decide more than the value.
+/// Tests loaders that return `Loaded` to control the TTL, tags and storage of their value.
 @Suite(.simulated) struct LoadedTests {
-    /// What the loader returns, and what it was told.
+    /// A loader that returns a preset result and records the previous values passed to it.
     private final class Source: Sendable {
         private let state = Lock<(next: Loaded<String>, told: [String?])>((Loaded(nil), []))
 
@@ -40,13 +40,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func aLoaderSaysHowLongItsValueLives(kind: LoadingFixture.Kind) async throws {
+    @Test(arguments: LoadingFixture.Kind.allCases) func loaderSetsTheTTL(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(3_600))) { caches, source, _ in
             source.returns(Loaded("short", ttl: .seconds(60)))
             for cache in caches { try await cache.expect(1, "short") }
             let left = try #require(try await caches[0].explain(1).ttlLeftMilliseconds)
             #expect(1...60_000 ~= left)
-            // That there is no value is remembered for as long as the loader says.
+            // The loader's TTL also applies to a cached absence.
             source.returns(Loaded(nil, ttl: .seconds(60)))
             for cache in caches { try await cache.expect(2, nil) }
             #expect(source.told == [nil, nil])
@@ -56,13 +56,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func aLoaderIsToldTheValueThatItReplaces(kind: LoadingFixture.Kind) async throws {
+    @Test(arguments: LoadingFixture.Kind.allCases) func loaderReceivesTheExpiredValue(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
             source.returns(Loaded("new"))
             for key in 0..<4 { fixture.hold("old", key, since: 90) }
             try await caches[0].expect(0, "new")
             #expect(source.told == ["old"])
-            // What was removed is no value to compare with.
+            // A removed value is not passed to the loader.
             try await caches[1].remove(1)
             try await caches[0].expect(1, "new")
             try await caches[1].removeAll()
@@ -71,7 +71,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func aLoaderIsToldTheFreshValueThatItReplaces(kind: LoadingFixture.Kind) async throws {
+    @Test(arguments: LoadingFixture.Kind.allCases) func refreshingLoaderReceivesTheCurrentValue(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), refreshAt: 0.5)) { caches, source, fixture in
             source.returns(Loaded("new"))
             fixture.hold("fresh", since: 50)
@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: LoadingFixture.Kind.allCases) func whatIsNotStoredIsForThoseWhoWait(kind: LoadingFixture.Kind) async throws {
+    @Test(arguments: LoadingFixture.Kind.allCases) func unstoredValueIsReturnedButNotCached(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
             fixture.hold("old", since: 90)
             source.returns(Loaded("partial", isStored: false))
@@ -91,7 +91,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// "Not modified": the loader returns the value that it was told.
+    /// The loader returns the previous value, as it would after a "Not Modified" response.
     @Test(arguments: LoadingFixture.Kind.allCases) func anUnchangedValueKeepsItsTags(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, _ in
             for key in 0..<4 {
@@ -106,8 +106,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The same where callers load, on whatever peer owns the key. A value that has changed has no tags but those that it is given.
-    @Test func anUnchangedValueOfACallKeepsItsTags() async throws {
+    /// With `getOrLoad`, an unchanged value also keeps its tags, whichever peer owns the key. A changed value has only the tags that the
+    /// closure returns.
+    @Test func unchangedValueFromGetOrLoadKeepsItsTags() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             let cache = fixture.caches[0]
             for key in 0..<6 {

@@ -13,7 +13,7 @@ import WireSamples
 import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MetricTests {
-    @Test func everyCounterHasOneMetricAndEveryMetricAName() {
+    @Test func everyCounterHasOneMetricAndMetricNamesAreValid() {
         var caches: [CacheCounter] = [], peers: [PeerCounter] = []
         for metric in Metric.all {
             switch metric.source {
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         #expect(peers.sorted { $0.rawValue < $1.rawValue } == PeerCounter.allCases)
     }
 
-    @Test func everyMetricIsExplained() throws {
+    @Test func everyMetricIsDocumented() throws {
         let path = #filePath.replacing(/Tests.PeerCacheTests.+/, with: "Sources/PeerCache/Documentation.docc/Metrics.md")
         let page = try String(contentsOfFile: path, encoding: .utf8)
         for metric in Metric.all { #expect(page.contains("`\(metric.name)`"), "\(metric.name)") }
@@ -56,7 +56,7 @@ import PeerCacheTestTraits
             let reasons = MissReason.allCases.map(\.rawValue) + ["unknown"]
             let misses = reasons.compactMap { samples.values["peercache_misses_total{\(label),reason=\"\($0)\"}"] }.reduce(0, +)
             #expect(reads.count == 3 && reads.reduce(misses, +) == 50)
-            // Reads that a near copy answered are not timed; there were none, as each key was read once.
+            // Near-cache hits are not timed. There were none here, because each key was read once.
             let timed = "peercache_operation_duration_seconds"
             #expect(samples.values["\(timed)_count{\(label),op=\"get\"}"] == 50)
             #expect(samples.values["\(timed)_bucket{\(label),op=\"get\",le=\"+Inf\"}"] == 50)
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func swiftMetricsGetsEveryMetricButThoseOfTheProcess() async throws {
+    @Test func swiftMetricsReceivesAllButProcessMetrics() async throws {
         let metrics = TestMetrics()
         try await withCluster(of: 2, configure: { $0.metricsFactory = metrics }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self) { "\($0)" }
@@ -92,7 +92,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Both take the locks of the registry and of the reporter.
+    /// Registration and reporting both take the registry's lock and the reporter's lock, so they could deadlock.
     @Test(.realTime) func cachesCanBeRegisteredWhileMetricsAreReported() async throws {
         var configuration = CachePeerConfiguration(cluster: "test")
         configuration.metricsFactory = TestMetrics()
@@ -105,7 +105,7 @@ import PeerCacheTestTraits
         #expect(peer.engine.caches.all.count == 1)
     }
 
-    @Test func aNameThatIsRegisteredAgainIsNotCountedAgain() async throws {
+    @Test func registeringACacheAgainDoesNotDoubleCount() async throws {
         let metrics = TestMetrics()
         try await withCluster(of: 1, configure: { $0.metricsFactory = metrics }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
@@ -119,8 +119,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A cache whose callers load themselves, and that never hits.
-    @Test func readsThatTheirCallersLoadAreMisses() async throws {
+    /// The cache has no loader, and no `getOrLoad` call in the loop finds a value.
+    @Test func getOrLoadCountsLoadsAsMisses() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("pages", key: Int.self, value: String.self) }
             for key in 0..<40 { #expect(try await caches[key % 2].getOrLoad(key) { "page \(key)" } == "page \(key)") }
@@ -134,7 +134,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatACacheEvictsIsCounted() async throws {
+    @Test func evictionsAreCountedPerCache() async throws {
         try await withCluster(of: 1, configure: { $0.memory = .megabytes(2) }) { peers in
             let pages = peers[0].cache("pages", key: Int.self, value: [UInt8].self)
             let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self)
@@ -146,7 +146,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func readsOfManyKeysAreMeasured() async throws {
+    @Test func getManyIsTimedAndSampled() async throws {
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
             let peer = peers[0]
             let strict = peers.map { peer in
@@ -167,7 +167,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func quantilesLieInTheirBuckets() {
+    @Test func quantilesAreInterpolatedWithinBuckets() {
         let buckets = DurationBuckets.calls, histograms = StripedHistograms<CacheMetrics.Operation>(buckets)
         for microseconds in 1...1000 { histograms.record(.set, nanoseconds: Int64(microseconds) * 1000) }
         histograms.record(.get, nanoseconds: 60_000_000_000)
@@ -188,7 +188,7 @@ extension Metric {
     }
 }
 
-/// Reads the text format as strictly as Prometheus does, for the features that are used.
+/// A parser for the subset of the Prometheus text format that the metrics page uses. It is as strict as Prometheus.
 private struct Samples {
     struct Malformed: Error { let line: String }
     var names: Set<String> = []

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Caches that only some peers have registered: the others keep and serve their values all the same.
+/// Tests caches that only some peers have registered. The other peers still store and serve their values.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct HostingTests {
     private final class Rows: Sendable {
         private let count = Lock(0)
@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0) }
     }
 
-    @Test func othersKeepWhatOneWrites() async throws {
+    @Test func peersStoreValuesOfUnregisteredCaches() async throws {
         try await withCluster(of: 3) { peers in
             let first = cache(peers[0], .init(copies: 3, ackedBy: 2, nearFor: .zero))
             for key in 0..<90 { try await first.set(key, "v\(key)", tags: ["t"]) }
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
             for key in 30..<40 { try await first.update(key) { $0? += "!" } }
             let found = try await first.getMany(0..<90)
             #expect(found.count == 60 && found[35] == "v35!" && found[80] == "v80")
-            // Whoever registers it later finds the same values.
+            // A peer that registers the cache later sees the same values.
             let second = cache(peers[1])
             for key in 0..<90 { try await second.expect(key, found[key]) }
             try await second.removeAll(tagged: "t")
@@ -44,8 +44,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner has no loader, so the caller loads, once, and the owner keeps the result.
-    @Test func whatACallerLoadsIsStored() async throws {
+    /// The owner has no loader, so the caller loads the value once and the owner stores it.
+    @Test func ownerStoresValuesLoadedByTheCaller() async throws {
         let rows = Rows()
         try await withCluster(of: 3) { peers in
             let first = cache(peers[0], .init(nearFor: .zero), rows)
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
             #expect(rows.loads == 60)
             for _ in 0..<2 { #expect(try await first.getMany(60..<200).count == 140) }
             #expect(rows.loads == 200)
-            // At once, by several callers.
+            // Concurrent callers share one load per key.
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for task in 0..<200 { group.addTask { try await first.expect(1_000 + task % 10, "row \(1_000 + task % 10)") } }
                 try await group.waitForAll()
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aFailingLoaderOfTheCallerSaysSo() async throws {
+    @Test func callerReceivesTheErrorOfItsOwnLoader() async throws {
         struct Down: Error {}
         try await withCluster(of: 2) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in throw Down() }
@@ -76,7 +76,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A node that joins, and one that leaves, have registered nothing.
+    /// The nodes that join and leave here register no caches.
     @Test func valuesMoveAmongPeersThatHaveNotRegisteredTheCache() async throws {
         try await withCluster(of: 1) { peers in
             let first = cache(peers[0], .init(copies: 1, nearFor: .zero))
@@ -95,8 +95,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Observers are connected to few peers: those tell the others.
-    @Test func whatAnObserverBringsIsKeptByAll() async throws {
+    /// An observer connects to only a few peers, so those peers must relay its cache announcement to the rest.
+    @Test func cacheRegisteredByAnObserverIsHostedByAllPeers() async throws {
         try await withCluster(of: 3) { peers in
             let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
             let own = cache(observer, .init(copies: 3, ackedBy: 2, nearFor: .zero))
@@ -110,8 +110,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A deploy that changes the types: the peers that only host the cache go with the newer ones.
-    @Test func otherTypesReplaceThoseOfBefore() async throws {
+    /// When a deploy changes a cache's types, peers that only host the cache adopt the new types.
+    @Test func hostingPeerAdoptsNewTypes() async throws {
         try await withCluster(of: 1) { peers in
             for _ in 0..<2 {
                 for isNew in [false, true] {
@@ -133,7 +133,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func whatIsToldWronglyIsRefused() async throws {
+    @Test func invalidCacheAnnouncementsAreRejected() async throws {
         try await runAlone(testConfiguration()) { peer in
             let wrong = [
                 WireCache(

@@ -29,8 +29,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Copies 2: what a peer owned is answered from the copies when it has gone without a word.
-    @Test func aVanishedPeersKeysAreAnsweredFromTheirCopies() async throws {
+    /// With `copies: 2`, the replicas serve a peer's keys after it stops without a handoff.
+    @Test func replicasServeTheKeysOfAVanishedPeer() async throws {
         let loads = Lock(0)
         let load: @Sendable (Int) async throws -> String? = { id in
             loads.withLock { $0 += 1 }
@@ -46,12 +46,12 @@ import PeerCacheTestTraits
                 #expect(loads.withLock { $0 } == 600)
             }
             for id in 0..<600 { try await caches[id % 2].expect(id, "row \(id)") }
-            // Every key has a holder left; a few may be read while the placement changes.
+            // Every key still has a replica, but a few reads may miss while the placement changes.
             #expect(loads.withLock { $0 } <= 612, "600 keys, and at most 2 % of them again")
         }
     }
 
-    @Test func aWaiterThatIsCancelledLeavesTheLoadToTheOthers() async throws {
+    @Test func cancellingOneWaiterDoesNotCancelTheLoad() async throws {
         let gate = Gate()
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
@@ -75,13 +75,13 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aLoaderThatNeverReturnsFailsItsWaitersAndFreesTheKey() async throws {
+    @Test func hungLoaderTimesOutItsWaitersAndReleasesTheKey() async throws {
         let stuck = Lock<[CheckedContinuation<Void, Never>]?>([])
-        // On a starved machine the owner may answer late; its caller must not lose patience and load by itself.
+        // On an overloaded machine the owner may respond late. The long timeout keeps the caller from loading the value itself.
         try await withCluster(of: 2, configure: { $0.requestTimeout = .seconds(30) }) { peers in
             let caches = peers.map { peer in
                 peer.cache("stuck", key: Int.self, value: String.self, options: .init(loadTimeout: .milliseconds(300))) { id in
-                    // Deaf to cancellation.
+                    // This loader ignores cancellation.
                     await withCheckedContinuation { continuation in
                         let isStuck = stuck.withLock { stuck in
                             stuck?.append(continuation)
@@ -105,8 +105,8 @@ import PeerCacheTestTraits
 }
 
 extension LifetimeTests {
-    /// Loaders that are deaf to cancellation count until they end, whatever their callers do.
-    @Test func loadersThatRunAreBounded() async throws {
+    /// A loader that ignores cancellation counts toward `loadsMax` until it returns, even if its callers have timed out.
+    @Test func runningLoadersAreLimitedByLoadsMax() async throws {
         let gate = Lock<[CheckedContinuation<Void, Never>]>([])
         try await withCluster(of: 1, configure: { $0.limits.loadsMax = 3 }) { peers in
             let cache = peers[0].cache("deaf", key: Int.self, value: String.self, options: .init(loadTimeout: .milliseconds(50))) { id in
@@ -117,7 +117,7 @@ extension LifetimeTests {
             for id in 3..<9 { try await expectError(.overloaded) { _ = try await cache.get(id) } }
             let waiting = gate.withLock { $0 }
             #expect(waiting.count == 3)
-            // Who looks for the reason finds it.
+            // The snapshot shows why the loads were rejected.
             let snapshot = peers[0].snapshot()
             #expect(snapshot.loadersRunning == 3)
             #expect(snapshot.caches["deaf"]?.loadsRunning == 0)
@@ -127,7 +127,7 @@ extension LifetimeTests {
     }
 }
 
-/// Holds loaders back until it is opened.
+/// Suspends loaders until the test opens the gate.
 final class Gate: Sendable {
     private let isOpen = Lock(true)
 

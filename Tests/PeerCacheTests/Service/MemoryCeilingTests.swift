@@ -5,7 +5,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// What limits the memory of a container, from files as the kernel writes them.
+/// Tests how a container's memory limit is detected, using cgroup files in the kernel's format.
 @Suite(.realTime) struct MemoryCeilingTests {
     struct Case: Sendable, CustomTestStringConvertible {
         let testDescription: String
@@ -58,7 +58,7 @@ import PeerCacheTestTraits
             bytes: machine, source: "the memory of this machine"),
     ]
 
-    @Test(arguments: cases) func theSmallestLimitCounts(_ test: Case) throws {
+    @Test(arguments: cases) func smallestLimitApplies(_ test: Case) throws {
         let root = FileManager.default.temporaryDirectory.appendingPathComponent("peercache-\(UUID().uuidString)")
         defer { try? FileManager.default.removeItem(at: root) }
         for (path, text) in test.files {
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
         #expect(ceiling == MemoryCeiling(bytes: test.bytes, source: test.source))
     }
 
-    @Test func aConfigurationMayHaveNoMoreThanThat() throws {
+    @Test func memoryAboveTheCeilingIsRejected() throws {
         var configuration = testConfiguration()
         configuration.memory = .gigabytes(8)
         let ceiling = MemoryCeiling(bytes: 512 << 20, source: "the limit in /sys/fs/cgroup/memory.max")

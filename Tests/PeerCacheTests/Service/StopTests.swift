@@ -9,10 +9,10 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// The end of a peer ends what waits for it.
+/// Stopping a peer ends all operations that are waiting on it.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct StopTests {
-    /// After the stop nobody watches deadlines any more, so waiters of a loader that is deaf to cancellation must be told at the stop.
-    @Test func waitersOfADeafLoaderAreTold() async throws {
+    /// A stopped peer no longer enforces deadlines, so it must fail the waiters of a loader that ignores cancellation as it stops.
+    @Test func stopFailsWaitersOfALoaderThatIgnoresCancellation() async throws {
         let stuck = Lock<CheckedContinuation<Void, Never>?>(nil)
         let peer = try CachePeer(configuration: testConfiguration())
         let cache = peer.cache("stuck", key: Int.self, value: String.self) { id in
@@ -25,12 +25,12 @@ import PeerCacheTestTraits
         run.cancel()
         try await run.value
         try await expectError(.shuttingDown) { _ = try await first.value }
-        // Nor does anybody join it now.
+        // New reads do not join the stuck load either.
         try await expectError(.shuttingDown) { _ = try await cache.get(1) }
         stuck.withLock { $0?.resume() }
     }
 
-    /// Nobody tells a stopped peer what was written since.
+    /// A stopped peer receives no more writes or invalidations, so its values could be stale.
     @Test func aStoppedPeerHasNoValues() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let near = peer.cache("near", key: Int.self, value: String.self, options: .init(nearFor: .seconds(3600)))
@@ -49,8 +49,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Whether the owner has the write nobody will know; nobody waits for that until the request timeout.
-    @Test func writesUnderWayEndWithThePeer() async throws {
+    /// The outcome of the write can no longer be learned, so the caller must not wait for the request timeout.
+    @Test func stopFailsInFlightWrites() async throws {
         let peer = try CachePeer(
             configuration: testConfiguration {
                 $0.requestTimeout = .seconds(60)
@@ -70,8 +70,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// What the owner holds is not known then: it was a miss, for caches without a loader.
-    @Test func readsUnderWayEndWithThePeer() async throws {
+    /// The owner never responded, so the read must throw instead of reporting a miss, even in a cache without a loader.
+    @Test func stopFailsInFlightReads() async throws {
         let peer = try CachePeer(
             configuration: testConfiguration { ($0.identity.weight, $0.leaveGrace, $0.handOverTimeout) = (0, .zero, .zero) })
         let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
@@ -87,8 +87,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Who leaves has nothing to wait for when all others leave, too: the whole cluster stops, and `handOverTimeout` would be in vain.
-    @Test(arguments: [2, 3]) func aClusterThatStopsAsAWholeDoesNotWaitForSuccessors(count: Int) async throws {
+    /// If all peers are leaving, none can take over the slots, so waiting for `handOverTimeout` would be pointless.
+    @Test(arguments: [2, 3]) func stoppingTheWholeClusterDoesNotWaitForSuccessors(count: Int) async throws {
         func configuration(_ seeds: [String]) -> CachePeerConfiguration {
             testConfiguration(seeds: seeds) { $0.handOverTimeout = .seconds(600) }
         }
@@ -106,13 +106,14 @@ import PeerCacheTestTraits
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             for key in 0..<100 { try await caches[0].set(key, "value") }
             for group in groups { await group.triggerGracefulShutdown() }
-            // Within the suite's minute.
+            // The suite's one-minute time limit fails the test if a peer waits for the handoff.
             try await tasks.waitForAll()
         }
     }
 
-    /// For programs without a `ServiceGroup`: also when whoever calls it has no time, and when two do.
-    @Test(arguments: [false, true]) func stoppingHandsOver(isCancelled: Bool) async throws {
+    /// `stop()` is for programs without a `ServiceGroup`. It must hand off even if its task is cancelled or it is called twice
+    /// concurrently.
+    @Test(arguments: [false, true]) func stopHandsOffValues(isCancelled: Bool) async throws {
         try await withThird { peers, third, caches, run in
             let stops = (0..<2).map { _ in Task { await third.stop() } }
             if isCancelled { for stop in stops { stop.cancel() } }
@@ -125,8 +126,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// It said the same as after a hand-over.
-    @Test func aCancelledPeerSaysWhatIsLost() async throws {
+    /// A cancelled peer skips the handoff, so its log message must differ from that of a graceful stop.
+    @Test func cancelledPeerLogsHowManyValuesAreLost() async throws {
         let log = RecordedLog()
         try await withThird(logger: log.logger) { peers, third, _, run in
             let count = third.snapshot().caches["c"]?.entries ?? 0
@@ -138,7 +139,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Three peers and 300 values, each of which one of them holds.
+    /// Runs `body` with three peers and 300 values, each of which is stored on exactly one peer.
     private func withThird(
         logger: Logger? = nil, _ body: ([CachePeer], CachePeer, [Cache<Int, String>], Task<Void, any Error>) async throws -> Void
     ) async throws {
@@ -158,7 +159,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func aPeerThatWasStoppedFirstDoesNotRun() async throws {
+    @Test func runReturnsImmediatelyAfterStop() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
         await peer.stop()
@@ -167,8 +168,8 @@ import PeerCacheTestTraits
         #expect(peer.address == nil)
     }
 
-    /// Who is only held for dead may come back, and newcomers are successors like any other.
-    @Test func aLeavingPeerKnowsWhoMayStillFetch() {
+    /// A member that was declared dead may come back, so it counts as a possible successor. So does a newly joined member.
+    @Test func leavingPeerDetectsPossibleSuccessors() {
         let me = PeerID(high: 0, low: 1), other = PeerID(high: 0, low: 2), new = PeerID(high: 0, low: 3)
         func mayHaveSuccessor(_ statuses: [PeerID: MemberStatus]) -> Bool {
             let members = [me, other, new].compactMap { id in

@@ -7,7 +7,7 @@ import PeerCacheTransport
 import ServiceLifecycle
 import Testing
 
-/// What a test waits for did not happen in time.
+/// The error that `eventually` throws when its condition does not become true in time.
 struct NotInTime: Error, CustomStringConvertible {
     let description: String
 }
@@ -69,14 +69,14 @@ func testConfiguration(
 }
 
 extension Cache where Value: Equatable {
-    /// Reads a key and compares.
+    /// Reads `key` and expects the result to equal `value`.
     func expect(_ key: Key, _ value: Value?, sourceLocation: SourceLocation = #_sourceLocation) async throws {
         let found = try await get(key)
         #expect(found == value, "key \(key)", sourceLocation: sourceLocation)
     }
 }
 
-/// Expects a `PeerCacheError` of this code, and returns it.
+/// Expects `body` to throw a `PeerCacheError` with the given code, and returns the error.
 @discardableResult
 func expectError(
     _ code: PeerCacheError.Code, sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void

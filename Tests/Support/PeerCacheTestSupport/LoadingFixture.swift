@@ -7,12 +7,12 @@ import Testing
 @testable import PeerCache
 @testable import PeerCacheEngine
 
-/// A data source whose answer a test chooses.
+/// A data source whose result the test controls.
 final class TestSource: Sendable {
     enum Answer: Sendable {
         case value(String?)
         case failure
-        /// It answers when the test has chosen something else.
+        /// Loads hang until the test selects another result.
         case silence
     }
     struct Down: Error {}
@@ -35,7 +35,7 @@ final class TestSource: Sendable {
     }
 }
 
-/// Caches that keep expired values, on all peers of a cluster.
+/// A fixture for loader tests: a cluster in which every peer has the same cache, configured to keep expired values.
 struct LoadingFixture: Sendable {
     enum Kind: Sendable, CaseIterable { case fast, strict }
 
@@ -43,7 +43,7 @@ struct LoadingFixture: Sendable {
     let caches: [Cache<Int, String>]
     let source: TestSource
 
-    /// Its time to live is 60 s.
+    /// Runs `body` with a new fixture. The cache's `ttl` and `staleFor` default to 60 seconds.
     static func with(
         _ kind: Kind, hasLoader: Bool = true, _ change: @escaping @Sendable (inout CacheOptions) -> Void = { _ in },
         _ body: (LoadingFixture) async throws -> Void
@@ -63,18 +63,18 @@ struct LoadingFixture: Sendable {
         }
     }
 
-    /// Enough peers for a cache of that kind.
+    /// Runs `body` with a cluster that is large enough for a cache of the given kind.
     static func withPeers(_ kind: Kind, _ body: ([CachePeer]) async throws -> Void) async throws {
         let isStrict = kind == .strict
         try await withCluster(of: isStrict ? 3 : 2, configure: { if isStrict { $0.minimumPeers = 2 } }, body)
     }
 
-    /// All peers answer for all slots.
+    /// Waits until all peers are ready and all slots are available.
     static func answers(_ peers: [CachePeer]) async throws {
         try await eventually("all answer") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
     }
 
-    /// Every holder has the value since so many seconds.
+    /// Stores `value` directly on every peer, as if it had been written `seconds` ago.
     func hold(_ value: String, _ key: Int = 1, since seconds: UInt64) {
         let clock = (peers[0].cluster.clock.reading() >> 16 - seconds * 1000) << 16
         for cache in caches {
@@ -87,7 +87,7 @@ struct LoadingFixture: Sendable {
         }
     }
 
-    /// All peers read the same.
+    /// Expects every peer to read `value` for `key`.
     func expect(_ value: String?, _ key: Int = 1, sourceLocation: SourceLocation = #_sourceLocation) async throws {
         for cache in caches { try await cache.expect(key, value, sourceLocation: sourceLocation) }
     }

@@ -1,7 +1,8 @@
 import Foundation
 import WireSamples
 
-/// Sends bytes to a port of this machine and reads what comes until the other side closes. Blocking: by ``ask(_:_:)``, on a thread of its own.
+/// A TCP client that sends raw bytes to a loopback port and reads until the server closes the connection. Its calls block, so ``ask(_:_:)``
+/// runs them on a separate thread.
 final class RawRequest {
     struct Failed: Error { let call: String, errno: CInt }
     private let descriptor: CInt
@@ -27,12 +28,12 @@ final class RawRequest {
         var bytes = Array(text.utf8)[...]
         while !bytes.isEmpty {
             let count = bytes.withUnsafeBytes { Foundation.send(descriptor, $0.baseAddress, $0.count, CInt(MSG_NOSIGNAL)) }
-            if count <= 0 { return }  // the other side has closed: the answer, if any, is what counts
+            if count <= 0 { return }  // The server has closed the connection, but its response may still be readable.
             bytes = bytes.dropFirst(count)
         }
     }
 
-    /// Everything until the end of the connection.
+    /// Reads until the server closes the connection.
     func readAll() throws -> String {
         var all: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 65_536)

@@ -1,7 +1,7 @@
 import Logging
 import PeerCacheCore
 
-/// Keeps what is logged.
+/// Provides a logger that records its messages for tests to inspect.
 final class RecordedLog: Sendable {
     private let recorded = Lock<[String]>([])
 

@@ -6,11 +6,11 @@ import PeerCacheProtocol
 import PeerCacheTransport
 import Testing
 
-/// A member that speaks the protocol and answers requests as the test wants.
+/// A fake cluster member that speaks the wire protocol and lets the test decide how to respond to each request.
 final class ScriptedPeer: Sendable {
-    /// What to answer; nil: nothing.
+    /// Returns the status to respond with, or nil to send no response.
     typealias Script = @Sendable (RequestKind) -> ResponseStatus?
-    /// Answers a request with more than a status; false: the script does.
+    /// Handles a request that needs more than a status in its response. Returns false to leave the request to the script.
     typealias Answer = @Sendable (WireRequest, PeerConnection) -> Bool
 
     let id: PeerID
@@ -36,8 +36,8 @@ final class ScriptedPeer: Sendable {
         self.transport = PeerTransport(transport, clock: ClusterClock(), directory: directory, requestHandler: handler)
     }
 
-    /// Joins a peer's cluster while `body` runs. With a weight it owns keys.
-    /// Its id comes before those of all others, so its connection is the one that stays when the peer dials back.
+    /// Joins the cluster of `peer` while `body` runs. The scripted peer owns keys if `weight` is not zero.
+    /// Its ID sorts before all others, so its connection is the one that is kept when `peer` dials back.
     static func join(
         _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
         answer: @escaping Answer = { _, _ in false },
@@ -65,13 +65,13 @@ final class ScriptedPeer: Sendable {
         await transport.stop()
     }
 
-    /// The connection to a peer, if there is one now.
+    /// Returns the current connection to `peer`, if there is one.
     func connection(to peer: PeerID) -> PeerConnection? { directory.connection(to: peer) }
 
-    /// Requests of a kind so far.
+    /// Returns the number of requests of the given kind received so far.
     func count(of kind: RequestKind) -> Int { handler.kinds.withLock { $0.count { $0 == kind } } }
 
-    /// The lease renewals so far, which are acknowledged without the script.
+    /// The number of lease renewals received so far. Renewals are acknowledged without consulting the script.
     var renewalCount: Int { handler.renewals.withLock { $0 } }
 
     private final class Handler: PeerRequestHandler {
