@@ -34,7 +34,7 @@ import PeerCacheTestTraits
             }
             let keys = (0..<1500).map { "https://example.org/" + String(repeating: "x", count: 900) + "\($0)" }
             // On a busy machine, a takeover request for the new cache may time out, which also counts as an error.
-            try await eventually("all is settled") { peers.allSatisfy { $0.snapshot().slotsUnsettled == 0 } }
+            try await eventually("all slots are served") { peers.allSatisfy { $0.snapshot().slotsUnsettled == 0 } }
             let errors = peers.map { $0.snapshot().peerErrors }
             let found = try await caches[0].getMany(keys)
             #expect(found.count == 1500)
@@ -61,7 +61,7 @@ import PeerCacheTestTraits
                 }
                 for id in 0..<40 { try await cache.expect(id, nil) }
             }
-            try await eventually("alone") { peers[0].snapshot().memberCount == 1 }
+            try await eventually("the second peer has left") { peers[0].snapshot().memberCount == 1 }
             for id in 0..<40 { try await first.expect(id, nil) }
         }
     }
@@ -157,7 +157,7 @@ import PeerCacheTestTraits
             let cache = caller.cache("c", key: Int.self, value: String.self)
             let run = Task { try await caller.run() }
             defer { run.cancel() }
-            try await eventually("it is known") { caller.snapshot().memberCount == 1 }
+            try await eventually("the caller knows the new peer") { caller.snapshot().memberCount == 1 }
             for isStopping in [false, true] {
                 if isStopping { newcomer.cluster.life.stop(newcomer.transport) }  // The peer stops before it has found another peer.
                 for request in [Request.get(loadedBy: .owner), .write(begun: .zero, fence: .zero, keepsNear: false)] {
@@ -181,7 +181,7 @@ import PeerCacheTestTraits
             }
         }
         try await run()
-        try await eventually("freed") { store == nil && cluster == nil }
+        try await eventually("the store and the cluster are deallocated") { store == nil && cluster == nil }
     }
 
     /// A deploy changes the value's encoding. A value from an owner on the old version cannot be decoded, which is a miss and not an error.

@@ -38,7 +38,7 @@ import PeerCacheTestTraits
             let long = (0..<600).map { "\($0) " + String(repeating: "long", count: 120) }
             let texts = peers.map { $0.cache("long", key: String.self, value: String.self) }
             for key in long { try await texts[0].set(key, "v") }
-            #expect(try await texts[1].keys().next != nil, "one page does not have all")
+            #expect(try await texts[1].keys().next != nil, "the keys need more than one page")
             #expect(try await all(texts[2]).sorted() == long.sorted())
             #expect(try await caches[0].keys(from: .max).next == nil)
             #expect(try await caches[0].keys(from: .min).keys.sorted() == first.keys.sorted())
@@ -60,7 +60,7 @@ import PeerCacheTestTraits
     @Test func strictCacheListsKeysThatAQuorumStores() async throws {
         try await withCluster(of: 4, configure: { $0.minimumPeers = 3 }) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)) }
-            try await eventually("all vote") { peers.allSatisfy { $0.readiness.isReady } }
+            try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady } }
             for key in 0..<300 { try await caches[key % 4].set(key, "v") }
             for key in 0..<100 { try await caches[key % 4].remove(key) }
             // For key 299, one of the three voters misses a removal. For key 300, one misses a value.
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peers[0], weight: 1, script: { _ in .unsupported }) { _, _ in
                 try await expectError(.incompatibleCache) { _ = try await cache.keys() }
             }
-            try await eventually("it has gone") { peers[0].snapshot().memberCount == 1 }
+            try await eventually("the scripted peer has left") { peers[0].snapshot().memberCount == 1 }
             try await ScriptedPeer.join(peers[0], weight: 1) { _, _ in
                 try await expectError(.peerUnreachable) { _ = try await cache.keys() }
             }

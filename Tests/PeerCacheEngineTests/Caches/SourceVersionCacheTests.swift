@@ -25,7 +25,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
             let database = Lock<[Int: Row]>([:])
             let caches = peers.map { peer in cache(peer, options) { key in database.withLock { $0[key] } } }
-            try await eventually("all vote") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
+            try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
             for key in 0..<30 {
                 let old = Row(version: 1, text: "old \(key)"), new = Row(version: 2, text: "new \(key)")
                 database.withLock { $0[key] = old }  // Simulates a lagging database replica.

@@ -20,7 +20,7 @@ import PeerCacheTestTraits
             let caches = try await caches(peers)
             for key in 0..<300 { try await caches[0].set(key, "v") }
             for key in 0..<50 { try await caches[0].remove(key) }
-            try await eventually("all have copies") { peers[0].snapshot().journalEntries == 0 }
+            try await eventually("all writes are replicated") { peers[0].snapshot().journalEntries == 0 }
             #expect(peers[0].snapshot().journalOverflows == 0)
             for key in 0..<300 { try await caches[1].expect(key, key < 50 ? nil : "v") }
         }
@@ -42,7 +42,7 @@ import PeerCacheTestTraits
                     return true
                 }
             ) { owner, _ in
-                try await eventually("all know the owner, and its slots are settled") {
+                try await eventually("all peers know the owner and serve their slots") {
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                         && peers.allSatisfy { PeerID($0.id).flatMap { owner.connection(to: $0) } != nil }
                 }
@@ -59,7 +59,7 @@ import PeerCacheTestTraits
                 try #require(keys.count == 20)
                 #expect(peers[0].snapshot().journalEntries == 20)
             }
-            try await eventually("the owner is gone, and the next ones were told") {
+            try await eventually("the owner is gone and the writes are replayed") {
                 peers.allSatisfy { $0.snapshot().memberCount == 2 } && peers[0].snapshot().journalEntries == 0
                     && peers[0].cluster.counters.value(.journalReplays) == 20
             }
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
                     return true
                 }
             ) { owner, _ in
-                try await eventually("all know the owner, and its slots are settled") {
+                try await eventually("all peers know the owner and serve their slots") {
                     peers.allSatisfy { $0.snapshot().memberCount == 4 && $0.snapshot().slotsUnsettled == 0 }
                         && peers.allSatisfy { PeerID($0.id).flatMap { owner.connection(to: $0) } != nil }
                 }
@@ -101,7 +101,7 @@ import PeerCacheTestTraits
                 }
                 try #require(keys.count == 20)
             }
-            try await eventually("the owner is gone, and the next ones have been told") {
+            try await eventually("the owner is gone and the writes are replayed") {
                 peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                     && peers[0].snapshot().journalEntries == 0
             }
@@ -124,7 +124,7 @@ import PeerCacheTestTraits
                     return true
                 }
             ) { silent, _ in
-                try await eventually("all know the owner, and its slots are settled") {
+                try await eventually("all peers know the owner and serve their slots") {
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                 }
                 let routing = peers[0].cluster.table.routing, hash = { caches[0].core.hash($0.keyBytes) } as (Int) -> UInt64
@@ -132,7 +132,7 @@ import PeerCacheTestTraits
                 // The unresponsive peer is not a replica of these keys.
                 let theirs = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
                 try await caches[0].set(its, "v")
-                try await eventually("it is being asked") { silent.count(of: .readClock) > 0 }
+                try await eventually("the unresponsive owner is polled") { silent.count(of: .readClock) > 0 }
                 for key in theirs.prefix(10) { try await caches[0].set(key, "v") }
                 try await eventually("the other owner has answered") { peers[0].snapshot().journalEntries == 1 }
             }

@@ -42,7 +42,7 @@ import PeerCacheTestTraits
             try await expectError(.keyTooLong) { _ = try await cache.getMany([long]) }
             try await expectError(.invalidConfiguration) { try await cache.remove("good", sourceVersion: 1) }
             #expect(errors(cache) == [.loadFailed: 21, .keyTooLong: 5, .invalidConfiguration: 1])
-            #expect(errors(caches[1]) == [:], "it has answered, and failed nobody of its own")
+            #expect(errors(caches[1]) == [:], "errors are counted only at the caller")
             let page = String(buffer: MetricsPage.text(peers[0].figures))
             for (code, count) in ["loadFailed": 21, "keyTooLong": 5, "overloaded": 0] {
                 #expect(page.contains("peercache_operation_errors_total{\(cache.core.metrics.labels.text),code=\"\(code)\"} \(count)\n"))
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
                 return nil
             }
             let call = Task { try await cache.get(1) }
-            try await eventually("it loads") { peers[0].snapshot().caches["slow"]?.loadsRunning == 1 }
+            try await eventually("the load starts") { peers[0].snapshot().caches["slow"]?.loadsRunning == 1 }
             call.cancel()
             await #expect(throws: CancellationError.self) { try await call.value }
             #expect(errors(cache) == [:])
@@ -93,7 +93,7 @@ import PeerCacheTestTraits
         #expect(text("") == "\"\"")
         #expect(text("a\"é") == "\"a\\\"\\u{00E9}\"")
         #expect(text(long + "aaa") == "\"\(long)a\"… (66 bytes)")
-        #expect(text(long + "é") == "\"\(long)\"… (65 bytes)", "no half characters")
+        #expect(text(long + "é") == "\"\(long)\"… (65 bytes)", "truncation does not split a character")
         #expect("\(KeyText(42.keyBytes, isSecret: false))" == "0x000000000000002a")
         #expect("\(KeyText([0xFF, 0x41], isSecret: false))" == "0xff41")
     }

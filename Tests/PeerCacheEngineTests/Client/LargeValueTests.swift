@@ -26,7 +26,7 @@ import PeerCacheTestTraits
                 if let loader { return peer.cache("large", key: Int.self, value: [UInt8].self, options: options, loader: loader) }
                 return peer.cache("large", key: Int.self, value: [UInt8].self, options: options)
             }
-            try await eventually("all vote") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
+            try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
             try await body(caches)
         }
     }
@@ -36,7 +36,7 @@ import PeerCacheTestTraits
         await withTaskGroup(of: String?.self) { group in
             for id in ids {
                 group.addTask {
-                    do { return try await body(id) ? nil : "\(id): another value" } catch { return "\(id): \(error)" }
+                    do { return try await body(id) ? nil : "\(id): wrong value" } catch { return "\(id): \(error)" }
                 }
             }
             return await group.reduce(into: []) { if let text = $1 { $0.append(text) } }
@@ -68,7 +68,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 4, configure: Self.configure) { peers in
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: options) }
-            try await eventually("all vote") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
+            try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
             var ids: [Int] = []
             for id in 0..<1000 where ids.count < 10 {
                 let place = try await caches[3].explain(id)
@@ -96,7 +96,7 @@ import PeerCacheTestTraits
             for task in reading { task.cancel() }
             for task in reading { _ = await task.result }
             let asked = { peer.cluster.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
-            try await eventually("nothing is asked for", seconds: 2) { asked() < 10 }
+            try await eventually("the requests are cancelled", seconds: 2) { asked() < 10 }
         }
     }
 

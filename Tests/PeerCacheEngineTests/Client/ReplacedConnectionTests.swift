@@ -28,7 +28,7 @@ import PeerCacheTestTraits
 
             try await rows.set(key, "v")
             let requests = owner.counters.value(.peerRequests), pulled = replica.counters.value(.bytesPulled)
-            try await eventually("the owner has asked several times") { owner.counters.value(.peerRequests) > requests + 5 }
+            try await eventually("the owner has polled several times") { owner.counters.value(.peerRequests) > requests + 5 }
             #expect(cluster.peers[1].snapshot().journalEntries == 1, "The write must not count as replicated yet.")
 
             cluster.peers[0].engine.writes.copies.lost(to: replica.me)

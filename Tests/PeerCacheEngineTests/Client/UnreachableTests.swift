@@ -33,7 +33,7 @@ import PeerCacheTestTraits
                 return true
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: holdsNothing) { _, _ in
-                try await eventually("both are placed") {
+                try await eventually("both peers are in the placement") {
                     peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
                 }
                 func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
                 #expect(await outcome { try await sessions.get(session) } == "peerUnreachable")
                 #expect(await outcome { try await sessions.getIfPresent(session) } == "peerUnreachable")
                 #expect(await outcome { try await pages.get(page) } == "nil")
-                #expect(try await sessions.get(key(of: sessions, isOwn: true)) == nil, "its owner answers")
+                #expect(try await sessions.get(key(of: sessions, isOwn: true)) == nil, "a responsive owner reports a miss")
             }
         }
     }
@@ -52,7 +52,7 @@ import PeerCacheTestTraits
         try await runAlone(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
             let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
-                try await eventually("it owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
+                try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 #expect(await outcome { try await sessions.get(1) } == "peerUnreachable")
             }
         }
@@ -74,7 +74,7 @@ import PeerCacheTestTraits
         try await withTestCluster(2) { cluster in
             let options = CacheOptions(throwsIfUnreachable: true)
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
-            try await eventually("it is known") { cluster.peers[0].engine.caches["sessions"] != nil }
+            try await eventually("the cache is announced") { cluster.peers[0].engine.caches["sessions"] != nil }
             #expect(ByteCache(cluster.peers[0], "sessions", options: options).core.throwsIfUnreachable)
         }
     }

@@ -58,14 +58,14 @@ import PeerCacheTestTraits
     @Test func unansweredWriteIsIndeterminate() async throws {
         try await withOwner(requestTimeout: .milliseconds(100)) { _, cache, owner, _ in
             try await expectBoth(.indeterminate, cache)
-            try await eventually("it has both") { owner.count(of: .set) == 1 && owner.count(of: .remove) == 1 }
+            try await eventually("the owner receives both writes") { owner.count(of: .set) == 1 && owner.count(of: .remove) == 1 }
         }
     }
 
     @Test func writeIsIndeterminateIfOwnerClosesConnection() async throws {
         try await withOwner(requestTimeout: .milliseconds(500)) { _, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
-            try await eventually("it has the write") { owner.count(of: .set) == 1 }
+            try await eventually("the owner receives the write") { owner.count(of: .set) == 1 }
             connection.close(.idle)
             try await expectError(.indeterminate) { try await write.value }
         }
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
             // These values do not fit in one request.
             let values = Dictionary(uniqueKeysWithValues: (0..<100).map { ($0, String(repeating: "v", count: 10_000)) })
             let write = Task { try await cache.setMany(values) }
-            try await eventually("it has the write") { owner.count(of: .setMany) == 1 }
+            try await eventually("the owner receives the write") { owner.count(of: .setMany) == 1 }
             try giveEverythingToAGhost(core)
             try await expectError(.indeterminate) { try await write.value }
         }
@@ -126,7 +126,7 @@ import PeerCacheTestTraits
                 let gone = try #require(core.directory.connection(to: owner.id)), errors = core.counters.value(.peerErrors)
                 gone.closed()
                 let writing = Task { try await write() }
-                try await eventually("the write has met it") { core.counters.value(.peerErrors) > errors }
+                try await eventually("the write fails on the closed connection") { core.counters.value(.peerErrors) > errors }
                 gone.channel.close(promise: nil)
                 try await writing.value
             }
@@ -137,7 +137,7 @@ import PeerCacheTestTraits
     @Test func writeStaysIndeterminateIfRetryCannotBeSent() async throws {
         try await withOwner(requestTimeout: .seconds(2)) { core, cache, owner, connection in
             let write = Task { try await cache.set(1, "v") }
-            try await eventually("it has the write") { owner.count(of: .set) == 1 }
+            try await eventually("the owner receives the write") { owner.count(of: .set) == 1 }
             try giveEverythingToAGhost(core)
             connection.close(.idle)
             let error = try await expectError(.indeterminate) { try await write.value }
@@ -183,7 +183,7 @@ import PeerCacheTestTraits
                 #expect(cache.core.held(hashed) != nil)
                 try await expectError(.indeterminate) { try await cache.remove(key) }
                 #expect(cache.core.held(hashed) == nil)
-                try await eventually("both were sent") { holder.count(of: .apply) == 2 }
+                try await eventually("the replica receives both writes") { holder.count(of: .apply) == 2 }
             }
         }
     }

@@ -30,7 +30,7 @@ import PeerCacheTestTraits
                 #expect(count == 3)
             }
             try await caches[1].removeMany([1, 2, 3, 4])
-            for cache in caches { try await eventually("removed") { try await cache.getMany([1, 2, 3]).isEmpty } }
+            for cache in caches { try await eventually("the keys are removed") { try await cache.getMany([1, 2, 3]).isEmpty } }
         }
     }
 
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
             // While the peer is paused, the values queue up in the connection.
             try await cluster.pause(cluster.peers[1])
             async let written: Void = caches[0].setMany(Dictionary(uniqueKeysWithValues: (0..<1_600).map { ($0, value) }))
-            try await eventually("a call to it fails") { cluster.peers[0].cluster.counters.value(.peerErrors) > errors }
+            try await eventually("a request to the paused peer fails") { cluster.peers[0].cluster.counters.value(.peerErrors) > errors }
             try await cluster.resume(cluster.peers[1])
             try await written
             #expect(cluster.peers.map { $0.cluster.counters.value(.copiesDropped) } == [0, 0])

@@ -33,7 +33,7 @@ import PeerCacheTestTraits
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(Self.keys)
-            #expect(cluster.peers[0].engine.pendingRemovals.waiting > 0, "all owners have answered: nothing was tested")
+            #expect(cluster.peers[0].engine.pendingRemovals.waiting > 0, "the test needs a pending invalidation")
             for key in Self.keys {
                 let value = try await caches[0].get(key)
                 #expect(value == "new", "key \(key)")
@@ -41,7 +41,7 @@ import PeerCacheTestTraits
             }
             #expect(Set(try await caches[0].getMany(Self.keys).values) == ["new"])
             try await cluster.resume(cluster.peers[2])
-            try await eventually("all owners know") { cluster.peers[0].engine.pendingRemovals.isIdle }
+            try await eventually("all owners have acknowledged") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
                 for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
             }
@@ -59,7 +59,7 @@ import PeerCacheTestTraits
             await caches[0].invalidate(tagged: "all")
             #expect(cluster.peers[0].engine.pendingRemovals.waiting == 1)
             try await cluster.resume(cluster.peers[2])
-            try await eventually("all members know") { cluster.peers[0].engine.pendingRemovals.isIdle }
+            try await eventually("all members have acknowledged") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
                 for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
             }

@@ -65,7 +65,7 @@ import PeerCacheTestTraits
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let thirdCache = cache(third)
             try await gracefully(third) {
-                try await eventually("three members, all settled", seconds: 50) {
+                try await eventually("three members are ready", seconds: 50) {
                     (peers + [third]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
                 for key in 0..<60 { #expect(try await thirdCache.get(key) != nil, "key \(key)") }
@@ -125,12 +125,12 @@ import PeerCacheTestTraits
                 source.answers(nil)
                 let before = source.loads
                 async let early = caches[0].get(key)
-                try await eventually("it loads") { source.loads == before + 1 }
+                try await eventually("the load starts") { source.loads == before + 1 }
                 try await caches[1].removeAll(tagged: "t")
                 // This read starts after the removal, so it must get the result of a new load.
                 let waits = sharedWaits(caches)
                 async let late = caches[1].get(key)
-                try await eventually("it joins the load") { sharedWaits(caches) == waits + 1 }
+                try await eventually("the second read joins the load") { sharedWaits(caches) == waits + 1 }
                 source.answers("v\(key)")
                 #expect(try await [early, late] == ["v\(key) from load \(before + 1)", "v\(key) from load \(before + 2)"])
                 for cache in caches { try await cache.expect(key, "v\(key) from load \(before + 2)") }

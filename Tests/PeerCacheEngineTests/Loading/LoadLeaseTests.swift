@@ -75,7 +75,7 @@ import PeerCacheTestTraits
             let former = caches[0].core
             let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.hash($0.keyBytes)) })
             try await caches[1].set(key, "v")
-            try await eventually("the copy is there") { former.held(former.key(key.keyBytes)) != nil }
+            try await eventually("the replica has the value") { former.held(former.key(key.keyBytes)) != nil }
             let lease = Lease(stamp: former.cluster.mint(above: .zero), placement: 0)
             let load = await former.owner.findOrLoad(former.key(key.keyBytes), lease: lease)
             guard case .unsettled = load else {
@@ -102,7 +102,7 @@ import PeerCacheTestTraits
                     for cache in caches { group.addTask { try await cache.get(-1) == -1 } }
                     if caller < callers / 2 { group.addTask { try await caches[0].get(caller) == caller } }
                 }
-                try await eventually("everybody waits") {
+                try await eventually("all reads are waiting") {
                     loads.withLock { $0.count } == callers / 2 + 1
                         && peers.reduce(0) { $0 + ($1.snapshot().caches["c"]?.coalescedWaits ?? 0) } == UInt64(callers * 2 - 1)
                 }
@@ -150,7 +150,7 @@ import PeerCacheTestTraits
             try await eventually("the first load runs") { loader.calls.count == 1 }
             try await caches[1].remove(1)
             let after = Task { try await caches[0].get(1) }
-            try await eventually("a load of its own") { loader.calls.count == 2 }
+            try await eventually("the second load runs") { loader.calls.count == 2 }
             let values = ["before", "after"], waiters = [before, after]
             for index in order {
                 loader.give(values[index], to: index)
@@ -159,7 +159,9 @@ import PeerCacheTestTraits
                 // A read that starts after only one load has finished joins the remaining load or gets the stored value.
                 if index == order[0], index == 0 {
                     let third = Task { try await caches[1].get(1) }
-                    try await eventually("it joins") { peers.contains { $0.snapshot().caches["c"]?.coalescedWaits == 1 } }
+                    try await eventually("the third read joins the load") {
+                        peers.contains { $0.snapshot().caches["c"]?.coalescedWaits == 1 }
+                    }
                     loader.give("after", to: 1)
                     let value = try await third.value
                     #expect(value == "after")

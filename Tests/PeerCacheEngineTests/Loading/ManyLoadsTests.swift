@@ -55,7 +55,7 @@ import PeerCacheTestTraits
             let found = try await caches[0].getMany(0..<500)
             #expect(found.count == 500)
             #expect(gauges.allSatisfy { $0.most <= 5 && $0.all > 0 })
-            #expect(peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRefused == 0 }, "nobody was refused")
+            #expect(peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRefused == 0 }, "no load was rejected")
         }
     }
 
@@ -66,7 +66,7 @@ import PeerCacheTestTraits
             let (caches, gauges) = caches(peers, options) { _ in try await ClusterClock.sleep(for: .milliseconds(700)) }
             let found = try await caches[0].getMany(0..<800)
             #expect(found.count == 800)
-            #expect(gauges.reduce(0) { $0 + $1.all } == 800, "each was loaded once")
+            #expect(gauges.reduce(0) { $0 + $1.all } == 800, "each key was loaded once")
         }
     }
 
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .seconds(1)) }
             let call = Task { try await caches[0].getMany(0..<3000) }
-            try await eventually("both load") { gauges.allSatisfy { $0.all >= 64 } }
+            try await eventually("both peers are loading") { gauges.allSatisfy { $0.all >= 64 } }
             call.cancel()
             await #expect(throws: CancellationError.self) { try await call.value }
             try await eventually("no load runs") { peers.allSatisfy { $0.snapshot().caches["many"]?.loadsRunning == 0 } }

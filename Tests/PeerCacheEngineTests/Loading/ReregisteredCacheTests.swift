@@ -15,7 +15,7 @@ import PeerCacheTestTraits
             options.loadTimeout = .milliseconds(300)
             let former = peer.register("c", options: options, types: .untyped, loader: nil), key = former.key([1])
             guard case .lease = await former.joinLoad(key, offers: true) else {
-                Issue.record("the first caller is to load the key")
+                Issue.record("the first caller should get the lease")
                 return
             }
             async let other = former.joinLoad(key, offers: false)

@@ -32,7 +32,7 @@ import PeerCacheTestTraits
             let before = fixture.source.loads
             for _ in 0..<3 { try await fixture.expect("old") }
             // The backoff lasts one second, so a slow machine may see more than one load.
-            #expect(fixture.source.loads - before <= 3, "it is left alone for a while")
+            #expect(fixture.source.loads - before <= 3, "loads back off after a failure")
             let many = try await fixture.caches[0].getMany(1..<10)
             #expect(many.count == 9 && many.allSatisfy { $0.value == "old" })
             #expect(fixture.caches.reduce(0) { $0 + $1.core.counters.value(.expiredHits) } >= 9)
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
             fixture.source.answers(.failure)
             fixture.hold("old", since: 118)
             try await fixture.expect("old")
-            try await eventually("it is over") {
+            try await eventually("the stale window ends") {
                 for cache in fixture.caches {
                     do { _ = try await cache.get(1) } catch { continue }
                     return false
@@ -69,16 +69,16 @@ import PeerCacheTestTraits
             fixture.source.answers(.silence)
             fixture.hold("old", since: 90)
             for _ in 0..<3 { try await fixture.expect("old") }
-            #expect(fixture.source.loads == 1, "one load runs for all")
+            #expect(fixture.source.loads == 1, "all reads share one load")
             // All reads have returned, but the load still completes and its result is stored.
             fixture.source.answers(.value("new"))
-            try await eventually("it is stored") { try await fixture.caches[0].get(1) == "new" }
+            try await eventually("the loaded value is stored") { try await fixture.caches[0].get(1) == "new" }
             try await fixture.expect("new")
             #expect(fixture.source.loads == 1)
             // Without a stale value, the read waits for the loader.
             fixture.source.answers(.silence)
             let reader = Task { try await fixture.caches[0].get(2) }
-            try await eventually("it loads") { fixture.source.loads == 2 }
+            try await eventually("the load starts") { fixture.source.loads == 2 }
             try await ClusterClock.sleep(for: .milliseconds(50))
             fixture.source.answers(.value("late"))
             #expect(try await reader.value == "late")
@@ -91,7 +91,7 @@ import PeerCacheTestTraits
             fixture.source.answers(.silence)
             fixture.hold("old", since: 90)
             try await fixture.expect("old")
-            try await eventually("it loads") { fixture.source.loads == 1 }
+            try await eventually("the load starts") { fixture.source.loads == 1 }
             try await fixture.caches[1].remove(1)
             fixture.source.answers(.value("from before"))
             try await eventually("the load has ended") { fixture.peers.allSatisfy { $0.snapshot().caches["c"]?.loadsRunning == 0 } }
@@ -106,22 +106,22 @@ import PeerCacheTestTraits
             fixture.source.answers(.silence)
             fixture.hold("fresh", since: 50)
             for _ in 0..<3 { try await fixture.expect("fresh") }
-            try await eventually("the loader is called though a fresh value is held") { fixture.source.loads > 0 }
+            try await eventually("the refresh starts while the value is fresh") { fixture.source.loads > 0 }
             for _ in 0..<3 { try await fixture.expect("fresh") }
             #expect(fixture.source.loads == 1)
             fixture.source.answers(.value("new"))
-            try await eventually("it is replaced") { try await fixture.caches[0].get(1) == "new" }
+            try await eventually("the value is replaced") { try await fixture.caches[0].get(1) == "new" }
             #expect(fixture.source.loads == 1)
             // If the refresh fails, the value is kept and further refreshes back off.
             fixture.source.answers(.failure)
             fixture.hold("fresh", 2, since: 50)
             for _ in 0..<20 { try await fixture.expect("fresh", 2) }
-            try await eventually("it was tried") { fixture.source.loads > 1 }
+            try await eventually("a refresh is attempted") { fixture.source.loads > 1 }
             #expect(fixture.source.loads < 10)
             // If the data source no longer has the value, the refresh removes it.
             fixture.source.answers(.value(nil))
             fixture.hold("gone", 3, since: 50)
-            try await eventually("it is removed") { try await fixture.caches[0].get(3) == nil }
+            try await eventually("the value is removed") { try await fixture.caches[0].get(3) == nil }
         }
     }
 
@@ -168,9 +168,9 @@ import PeerCacheTestTraits
             let next = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let second = cache(next)
             try await gracefully(next) {
-                try await eventually("it has joined") { next.readiness.isReady && next.snapshot().memberCount == 2 }
+                try await eventually("the new peer has joined") { next.readiness.isReady && next.snapshot().memberCount == 2 }
                 for key in 0..<20 { #expect(try await second.get(key) == value) }
-                try await eventually("it holds its copies") {
+                try await eventually("the new peer stores the expired values") {
                     (0..<20).allSatisfy { second.core.held(second.core.key($0.keyBytes), orExpired: true) != nil }
                 }
             }
@@ -188,9 +188,9 @@ import PeerCacheTestTraits
             #expect(try await cache.get(1) == Row(version: 5))
             row.withLock { $0.version = 4 }
             try await ClusterClock.sleep(for: .milliseconds(130))
-            #expect(try await cache.get(1) == Row(version: 5), "a replica that lags behind counts as a failure")
+            #expect(try await cache.get(1) == Row(version: 5), "an older source version counts as a failed load")
             row.withLock { $0.version = 6 }
-            try await eventually("it has caught up") { try await cache.get(1) == Row(version: 6) }
+            try await eventually("the newer version is loaded") { try await cache.get(1) == Row(version: 6) }
         }
     }
 

@@ -17,15 +17,15 @@ import PeerCacheTestTraits
         var lives: [Int] = []
         for key in keys {
             var ends: [(stamp: Stamp, expiry: Tick?)] = []
-            try await eventually("all have key \(key)") {
+            try await eventually("all replicas have key \(key)") {
                 ends = fixture.caches.compactMap { cache in
                     cache.core.key(key.keyBytes).withView { cache.core.heldInfo($0) }.map { ($0.stamp, $0.expiry) }
                 }
                 return ends.count == fixture.caches.count && Set(ends.map(\.stamp)).count == 1
             }
-            #expect(Set(ends.map(\.expiry)).count == 1, "copies of key \(key) end at different moments")
+            #expect(Set(ends.map(\.expiry)).count == 1, "the replicas of key \(key) expire at different times")
             guard let (stamp, expiry) = ends.first, let expiry else {
-                Issue.record("key \(key) does not end")
+                Issue.record("key \(key) has no expiry")
                 continue
             }
             lives.append(Int(Tick(milliseconds: stamp.milliseconds).distance(to: expiry)) * Int(Tick.milliseconds))

@@ -28,7 +28,7 @@ import PeerCacheTestTraits
             for _ in 0..<4000 { _ = try await cache.getMany(keys) }
             let top = peers[0].engine.hotKeys.top(20)
             #expect(Set(top.map(\.key.bytes)) == Set(keys))
-            #expect((20_000...44_000).contains(top.reduce(0) { $0 + $1.reads }), "of 32,000 reads")
+            #expect((20_000...44_000).contains(top.reduce(0) { $0 + $1.reads }), "the estimate should be close to 32,000 reads")
         }
     }
 }

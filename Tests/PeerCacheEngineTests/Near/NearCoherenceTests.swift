@@ -48,16 +48,16 @@ private final class Number: Sendable {
             try await caches[0].set(key, "old")
             try await caches[1].expect(key, "old")
             try await caches[0].set(key, "new")
-            try await eventually("the copy is gone") { try await caches[1].get(key) == "new" }
+            try await eventually("the near-cache entry is invalidated") { try await caches[1].get(key) == "new" }
             #expect(peers[0].snapshot().invalidationsSent == 1 && peers[1].snapshot().invalidationsReceived == 1)
             #expect(peers[2].snapshot().invalidationsReceived == 0)
             // Also cover a removal by a third peer, and a write by the reader itself.
             try await caches[2].remove(key)
-            try await eventually("the copy is gone") { try await caches[1].get(key) == nil }
+            try await eventually("the near-cache entry is invalidated") { try await caches[1].get(key) == nil }
             try await caches[1].set(key, "own")
             #expect(caches[1].peek(key) == "own")
             try await caches[2].set(key, "theirs")
-            for cache in caches { try await eventually("all read the last one") { try await cache.get(key) == "theirs" } }
+            for cache in caches { try await eventually("all peers read the last value") { try await cache.get(key) == "theirs" } }
         }
     }
 
@@ -108,7 +108,7 @@ private final class Number: Sendable {
             try #require(try await caches[0].explain(key).isHeld == false)
             #expect(caches[1].peek(key) == "old")
             try await caches[0].expect(key, "new")
-            try await eventually("the older copy is gone") { try await caches[1].get(key) == "new" }
+            try await eventually("the older near-cache entry is invalidated") { try await caches[1].get(key) == "new" }
         }
     }
 
@@ -135,11 +135,11 @@ private final class Number: Sendable {
                     moved += 1
                     let hits = peers[0].snapshot().caches["near"]?.nearHits
                     _ = caches[0].peek(key)
-                    #expect(peers[0].snapshot().caches["near"]?.nearHits == hits, "the copy of key \(key) comes from its former owner")
+                    #expect(peers[0].snapshot().caches["near"]?.nearHits == hits, "key \(key) was cached from its former owner")
                     try await thirds.set(key, "new")
                     try await eventually("key \(key)") { try await caches[0].get(key) == "new" }
                 }
-                #expect(moved > 50 && kept > 100, "\(moved) have another owner; of the others \(kept) copies stayed")
+                #expect(moved > 50 && kept > 100, "\(moved) keys changed owner; \(kept) of the others stayed in the near cache")
             }
         }
     }
@@ -151,7 +151,7 @@ private final class Number: Sendable {
             let keys = try await keys(of: peers[0], caches[0], in: 0..<3200)
             for key in keys { try await caches[0].set(key, "old") }
             for key in keys { try await caches[1].expect(key, "old") }
-            try await eventually("copies were taken back") { peers[1].snapshot().invalidationsReceived > 100 }
+            try await eventually("near-cache entries are invalidated") { peers[1].snapshot().invalidationsReceived > 100 }
             let kept = keys.filter { caches[1].peek($0) != nil }.count
             #expect(kept > 500 && kept <= 1024, "\(kept) of \(keys.count)")
             #expect(peers[0].snapshot().sharersDisplaced > 100)
@@ -215,7 +215,7 @@ private final class Number: Sendable {
                     return true
                 }
             ) { owner, _ in
-                try await eventually("the owner is placed") {
+                try await eventually("the owner is in the placement") {
                     peers[0].snapshot().members.contains { $0.id == owner.id.description && $0.ownedSlots > 0 }
                 }
                 var keys: [Int] = []
@@ -295,15 +295,17 @@ private final class Number: Sendable {
                 held.value = clock
                 let before = try #require(peer.snapshot().caches["near"])
                 #expect(cache.peek(keys.0) == "v")
-                try await eventually("compared") { peer.snapshot().caches["near"].map { $0.nearSamples > before.nearSamples } ?? false }
+                try await eventually("the hit is sampled") {
+                    peer.snapshot().caches["near"].map { $0.nearSamples > before.nearSamples } ?? false
+                }
                 let after = try #require(peer.snapshot().caches["near"])
                 let stale = after.nearStale - before.nearStale
                 return stale == 0 ? false : stale == after.nearSamples - before.nearSamples ? true : nil
             }
             // Retry, because samples may be counted while the test is reading the two counters.
-            try await eventually("what the owner still holds is not stale") { try await isStale(1 << 16) == false }
-            try await eventually("what it has replaced is") { try await isStale(2 << 16) == true }
-            try await eventually("what it replaced after the hit is not") {
+            try await eventually("a current value is not stale") { try await isStale(1 << 16) == false }
+            try await eventually("a replaced value is stale") { try await isStale(2 << 16) == true }
+            try await eventually("a value replaced after the hit is not stale") {
                 try await isStale((ClusterClock.wallMilliseconds + 5000) << 16) == false
             }
             let figures = try #require(peer.snapshot().caches["near"])
@@ -315,9 +317,9 @@ private final class Number: Sendable {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             let id = try #require(PeerID(peer.id)), first = try #require(owner.connection(to: id)), digest = peer.snapshot().placementDigest
             first.close(.idle)
-            try await eventually("the copies are suspect") { cache.peek(keys.0) == nil && cache.peek(keys.1) == nil }
-            try await eventually("connected again") { owner.connection(to: id).map { $0 !== first } ?? false }
-            try await eventually("copies are made again") {
+            try await eventually("the near-cache entries are invalidated") { cache.peek(keys.0) == nil && cache.peek(keys.1) == nil }
+            try await eventually("the peers reconnect") { owner.connection(to: id).map { $0 !== first } ?? false }
+            try await eventually("the near cache is filled again") {
                 _ = try await cache.get(keys.0)
                 return cache.peek(keys.0) == "v"
             }

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
             let names = peers.map { $0.cache("names", key: String.self, value: [UInt8].self, options: options) { Array($0.utf8) } }[0]
             let name = "a key that is longer than a small string"
             // No near-cache entries are created until the slot transfers for the new caches have finished.
-            try await eventually("near copies") {
+            try await eventually("both keys are in the near cache") {
                 _ = try await (numbers.get(7), names.get(name))
                 let (first, second) = try await (numbers.explain(7), names.explain(name))
                 return first.hasNearCopy && second.hasNearCopy

@@ -68,7 +68,7 @@ import PeerCacheTestTraits
             let cache = peers[0].cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") }
             for key in 0..<6 {
                 let before = cache.core.counters.value(.nearHits)
-                try await eventually("a near copy answers") {
+                try await eventually("a read hits the near cache") {
                     try await cache.get(key)?.text == "row" && cache.core.counters.value(.nearHits) > before
                 }
             }

@@ -30,10 +30,12 @@ import PeerCacheTestTraits
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: confirmAfterRoundBegan) { _, _ in
                 try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreWrites) { _, _ in
-                    try await eventually("all three are placed") { peer.cluster.table.routing.holders(0, copies: 3).count == 3 }
+                    try await eventually("all three peers are in the placement") {
+                        peer.cluster.table.routing.holders(0, copies: 3).count == 3
+                    }
                     let key = try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) })
                     try await cache.set(key, "v")
-                    try await eventually("the second replica is asked") { progressWhenAsked.withLock { $0 != nil } }
+                    try await eventually("the second replica is polled") { progressWhenAsked.withLock { $0 != nil } }
                 }
             }
             #expect(try #require(progressWhenAsked.withLock { $0 }) < stamp.withLock { $0.clock })
@@ -45,7 +47,7 @@ import PeerCacheTestTraits
         try await runAlone(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }) { _, _ in
-                try await eventually("both are placed") { peer.cluster.table.routing.holders(0, copies: 2).count == 2 }
+                try await eventually("both peers are in the placement") { peer.cluster.table.routing.holders(0, copies: 2).count == 2 }
                 let hash = { (key: Int) in cache.core.hash(key.keyBytes) }
                 let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
                 try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }

@@ -31,7 +31,7 @@ import PeerCacheTestTraits
                     return true
                 }
             ) { owner, _ in
-                try await eventually("the owner is placed") {
+                try await eventually("the owner is in the placement") {
                     peers[0].snapshot().members.contains { $0.id == owner.id.description && $0.ownedSlots > 0 }
                 }
                 var keys: [Int] = []

@@ -116,7 +116,7 @@ import PeerCacheTestTraits
                 try await cache.set(key, 5)
                 let first = try #require(held())
                 #expect(try await cache.touch(key) == 5)
-                #expect(held() == first, "an eighth of its life is not over")
+                #expect(held() == first, "less than an eighth of the TTL has elapsed")
                 #expect(try await cache.touch(key, ttl: .seconds(1_200)) == 5)
                 let second = try #require(held())
                 #expect(second.stamp > first.stamp && second.valueBytes == first.valueBytes)
@@ -149,7 +149,7 @@ import PeerCacheTestTraits
                 let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                 _ = counters([third])
                 try await gracefully(third) {
-                    try await eventually("three members, all settled", seconds: 50) {
+                    try await eventually("three members are ready", seconds: 50) {
                         (peers + [third]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                     }
                 }
@@ -188,7 +188,7 @@ import PeerCacheTestTraits
             try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
             #expect(owner.count(of: .change) == 1)
             let update = Task { try await cache.update(1) { $0 = 1 } }
-            try await eventually("it has the change") { owner.count(of: .change) == 2 }
+            try await eventually("the owner receives the update") { owner.count(of: .change) == 2 }
             connection.close(.idle)
             try await expectError(.indeterminate) { try await update.value }
             #expect(owner.count(of: .change) == 2)

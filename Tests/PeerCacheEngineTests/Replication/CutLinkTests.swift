@@ -23,7 +23,7 @@ import PeerCacheTestTraits
             let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)
             let key = try #require((0..<1_000).first { placement.owner(of: Slot(hash: caches[0].core.hash($0.keyBytes))) == ghost })
             try await caches[0].set(key, "v")
-            try await eventually("both have a copy") { caches.allSatisfy { $0.peek(key) == "v" } }
+            try await eventually("both replicas have the value") { caches.allSatisfy { $0.peek(key) == "v" } }
             let ids = peers.map(\.cluster.me) + [ghost]
             /// Publishes the test's placement on each peer that has another one. A slow peer can be suspected briefly, which changes the
             /// member list.
@@ -44,7 +44,7 @@ import PeerCacheTestTraits
             for cache in caches { try await cache.expect(key, "v") }
             // Eventually neither the local replica nor the remote one serves the read.
             for cache in caches {
-                try await eventually("copies do not answer any more") {
+                try await eventually("the replicas stop serving reads") {
                     believe()
                     return try await cache.get(key) == nil
                 }
@@ -55,7 +55,7 @@ import PeerCacheTestTraits
 
     @Test func valueIsLoadedOnceReplicasStopServing() async throws {
         try await withGhost(loader: { _ in "loaded" }) { caches, key, believe in
-            try await eventually("it is loaded") {
+            try await eventually("the value is loaded") {
                 believe()
                 return try await caches[0].get(key) == "loaded"
             }
@@ -64,7 +64,7 @@ import PeerCacheTestTraits
 
     @Test func directoryRecordsWhenPeerWasLost() {
         let directory = ConnectionDirectory()
-        #expect(directory.lostSince(ghost) == nil, "it is no member")
+        #expect(directory.lostSince(ghost) == nil, "the peer is not a member")
         for now: Int64 in [5, 9] {
             directory.follow([ghost], nowNanoseconds: now)
             #expect(directory.lostSince(ghost) == 5)

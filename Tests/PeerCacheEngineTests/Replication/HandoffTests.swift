@@ -44,7 +44,7 @@ import PeerCacheTestTraits
     private func expectAll(_ cache: Cache<Int, String>, _ loads: Loads) async throws {
         var missing: [Int] = []
         for key in 0..<Self.keys where try await cache.get(key) != "set \(key)" { missing.append(key) }
-        #expect(missing.count == 0, "of \(Self.keys), the first ones \(missing.prefix(5))")
+        #expect(missing.count == 0, "of \(Self.keys) keys, the first missing ones are \(missing.prefix(5))")
         #expect(loads.value == 0)
     }
 
@@ -65,17 +65,17 @@ import PeerCacheTestTraits
                 try await expectError(.invalidConfiguration) { _ = try await bad.get(1) }
                 #expect(peer.snapshot().caches["bad"] == nil)
             }
-            try await eventually("all vote") { peers.allSatisfy { $0.readiness.isReady } }
+            try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady } }
             for key in 0..<keys { try await caches[0].set(key, "set \(key)") }
-            try await eventually("three copies") { entries(peers) == [keys, keys, keys] }
+            try await eventually("every key has three replicas") { entries(peers) == [keys, keys, keys] }
             let fourth = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]) { $0.minimumPeers = 2 })
             _ = add(to: fourth)
             try await gracefully(fourth) {
                 let all = peers + [fourth]
-                try await eventually("four members, all settled") {
+                try await eventually("four members are ready") {
                     all.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 4 }
                 }
-                try await eventually("three copies of all") { entries(all).reduce(0, +) == 3 * keys }
+                try await eventually("every key has three replicas") { entries(all).reduce(0, +) == 3 * keys }
             }
         }
     }
@@ -99,14 +99,14 @@ import PeerCacheTestTraits
             _ = self.cache(fourth, loads, copies: 3, name: "many")
             try await gracefully(fourth) {
                 let all = peers + [fourth]
-                try await eventually("four members, all settled") {
+                try await eventually("four members are ready") {
                     all.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 4 && $0.snapshot().slotsOwed == 0 }
                 }
                 #expect(fourth.snapshot().caches["c"]?.entries ?? 0 > keys / 8)
                 raiseFloors(all)
                 try await newest.expect(0, "set 0")
             }
-            try await eventually("three members, all settled") {
+            try await eventually("three members are ready") {
                 peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
             }
             for key in 0..<keys { try await caches[0].expect(key, "set \(key)") }
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
             let caches = peers.map { cache($0, loads, copies: copies) }
             try await fill(caches[0])
             try await withOneMore(peers[0], loads, copies: copies) { third, cache in
-                try await eventually("three members, all settled") {
+                try await eventually("three members are ready") {
                     third.readiness.isReady && third.snapshot().memberCount == 3 && peers[0].snapshot().memberCount == 3
                 }
                 #expect(third.snapshot().entries > Self.keys / 5)
@@ -135,7 +135,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads, copies: copies) }
             try await withOneMore(peers[0], loads, copies: copies, configure: { $0.leaveGrace = grace }) { third, cache in
-                try await eventually("three members, all settled") {
+                try await eventually("three members are ready") {
                     ([third] + peers).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
                 try await fill(cache)
@@ -174,7 +174,7 @@ import PeerCacheTestTraits
             let others = (cache(second, loads, copies: copies), silent: silentCache(second, copies: copies))
             try await gracefully(second) {
                 try await eventually("two members") { [first, second].allSatisfy { $0.snapshot().memberCount == 2 } }
-                #expect(second.snapshot().slotsUnsettled > 0, "there is nothing left to find elsewhere")
+                #expect(second.snapshot().slotsUnsettled > 0, "the test needs a transfer in progress")
                 for key in stride(from: 0, to: Self.keys, by: 3) {
                     for cache in [caches.0, caches.silent, others.0, others.silent] { try await cache.expect(key, "set \(key)") }
                 }
@@ -196,7 +196,7 @@ import PeerCacheTestTraits
             if isVoting {
                 let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
                 for peer in peers { _ = peer.cache("strict", key: Int.self, value: String.self, options: options) }
-                try await eventually("all vote") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 } }
+                try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 } }
                 #expect(Slot.all.allSatisfy { peers[0].engine.store.isHeld($0) && peers[1].engine.store.isHeld($0) })
             }
             var unknown = 0
@@ -204,7 +204,7 @@ import PeerCacheTestTraits
                 let bytes = key.keyBytes, core = caches[0].core, hash = core.hash(bytes)
                 let isOther = peers[1].cluster.table.routing.isOwned(hash)
                 // Before the cache was registered, the peers held slots for two replicas.
-                try await eventually(isOther ? "it has the slot" : "it has forgotten the slot") {
+                try await eventually(isOther ? "the peer has the slot" : "the peer has released the slot") {
                     switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, patience: .init(.seconds(5))) {
                     case .unknown: !isOther
                     case .absent: isOther
@@ -219,7 +219,7 @@ import PeerCacheTestTraits
                     return await peers[0].engine.replicator.ask(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
                         != .notHeld
                 }
-                if isOther { try await eventually("it has taken the cache in", isPage) } else { #expect(await !isPage()) }
+                if isOther { try await eventually("the peer can transfer the slot", isPage) } else { #expect(await !isPage()) }
             }
             #expect(unknown > 0)
         }
@@ -234,7 +234,7 @@ import PeerCacheTestTraits
             try await withOneMore(peers[0], loads, configure: { $0.transferRate = .bytes(256 << 10) }) { third, cache in
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
                 for key in 0..<100 { try await cache.remove(key) }
-                try await eventually("all settled") { third.readiness.isReady }
+                try await eventually("the new peer is ready") { third.readiness.isReady }
                 for key in 0..<100 { try await cache.expect(key, "loaded \(key)") }
                 for key in 100..<Self.keys { try await cache.expect(key, "set \(key)") }
                 #expect(loads.value == 100)
@@ -248,7 +248,7 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { cache($0, loads) }
             try await fill(caches[0])
-            try await eventually("copies everywhere") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
+            try await eventually("both peers store all keys") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
             // Write directly to the owner's store, so that the replica misses these writes.
             let core = peers[0].engine, typeless = caches[0].core, pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
@@ -261,14 +261,14 @@ import PeerCacheTestTraits
                 core.replicator.missed(hash, by: peers[1].cluster.me)
                 changed.append(key)
             }
-            try await eventually("fetched") {
+            try await eventually("the replica has fetched the missed writes") {
                 changed.enumerated().allSatisfy { position, key in
                     let held = caches[1].core.held(caches[1].core.key(key.keyBytes))
                     return position.isMultiple(of: 2) ? held == nil : held?.bytes == .init(string: "new \(key)")
                 }
             }
             try await eventually("the transfer is counted") { peers[1].cluster.counters.value(.bytesPulled) > pulled }
-            try await eventually("nothing left to do") { peers.allSatisfy { $0.readiness.isReady } }
+            try await eventually("all peers are ready") { peers.allSatisfy { $0.readiness.isReady } }
         }
     }
 
@@ -283,7 +283,7 @@ import PeerCacheTestTraits
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let (one, two) = (cache(third, loads, copies: 1, name: "one"), cache(third, loads, copies: 2, name: "two"))
             try await gracefully(third) {
-                try await eventually("three members, all settled") {
+                try await eventually("three members are ready") {
                     ([third] + peers).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
                 try await expectAll(one, loads)
@@ -303,7 +303,9 @@ import PeerCacheTestTraits
             let cache = cache(peers[0], loads, copies: 1)
             for key in 0..<20 { try await cache.set(key, long + "\(key)") }
             try await withOneMore(peers[0], loads, copies: 1) { second, copy in
-                try await eventually("two members, settled") { second.readiness.isReady && second.snapshot().memberCount == 2 }
+                try await eventually("the second peer has joined and is ready") {
+                    second.readiness.isReady && second.snapshot().memberCount == 2
+                }
                 #expect(second.snapshot().entries > 0)
                 for key in 0..<20 { try await copy.expect(key, long + "\(key)") }
                 #expect(loads.value == 0)

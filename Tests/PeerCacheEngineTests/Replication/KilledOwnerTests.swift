@@ -49,10 +49,10 @@ import PeerCacheTestTraits
                         }
                     }
                 }
-                try await eventually("all write") { outcome.writes > 1_000 }
+                try await eventually("the writers are running") { outcome.writes > 1_000 }
                 try await cluster.kill(cluster.peers[2])
                 let before = outcome.writes
-                try await eventually("they go on") { outcome.writes > before + 1_000 }
+                try await eventually("the writes continue") { outcome.writes > before + 1_000 }
                 outcome.end()
                 try await group.waitForAll()
             }

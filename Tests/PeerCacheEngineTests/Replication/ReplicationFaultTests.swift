@@ -71,7 +71,7 @@ import PeerCacheTestTraits
             raiseWatermarks(at: peers[0])
             let slow = testConfiguration(seeds: [try #require(peers[0].address)]) { $0.transferRate = .bytes(1 << 20) }
             try await start(slow) { newcomer in
-                try await eventually("it has joined") { newcomer.snapshot().memberCount == 2 }
+                try await eventually("the new peer has joined") { newcomer.snapshot().memberCount == 2 }
                 raiseWatermarks(at: newcomer)
                 try await waitUntilSettled(peers + [newcomer])
                 #expect(try await values(0..<1_000, at: newcomer) == [1])
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
             try await set(keys, to: 5, at: other)
             try await cluster.pause(owner)
             try await cluster.settle()
-            try await eventually("it is declared dead", seconds: 60) { !other.membersPresent.ids.contains(owner.id) }
+            try await eventually("the owner is declared dead", seconds: 60) { !other.membersPresent.ids.contains(owner.id) }
             try await cluster.settle()
             for key in counters { try await increment(key, at: other) }
             for key in loggedOut { try await Self.sessions(other).remove(key) }
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
         try await runAlone(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
             let cache = Self.sessions(peer)
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .claim ? nil : .ok }) { _, _ in
-                try await eventually("both are placed") { peer.cluster.table.routing.placement.members.count == 2 }
+                try await eventually("both peers are in the placement") { peer.cluster.table.routing.placement.members.count == 2 }
                 // The other member may have owned any slot while this peer was declared dead.
                 peer.engine.updater.returned()
                 let key = keys(1, ownedBy: peer)[0]
@@ -159,7 +159,7 @@ import PeerCacheTestTraits
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
                 try await eventually("the second peer serves") { second.cluster.life.speaksAsOwner }
-                try await eventually("both are placed") { first.cluster.table.routing.placement.members.count == 2 }
+                try await eventually("both peers are in the placement") { first.cluster.table.routing.placement.members.count == 2 }
                 try await ClusterClock.sleep(for: .milliseconds(200))
                 // On a busy machine the search may have reached its time limit.
                 #expect(

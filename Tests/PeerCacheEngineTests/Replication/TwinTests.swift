@@ -27,7 +27,7 @@ import PeerCacheTestTraits
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 group.addTask { try await first.run() }
-                try await eventually("the first is a member") { peers[0].snapshot().memberCount == 2 }
+                try await eventually("the first peer is a member") { peers[0].snapshot().memberCount == 2 }
                 let seeds = [meet ? try #require(first.address) : seed]
                 let second = try CachePeer(configuration: testConfiguration(seeds: seeds), me: Self.id)
                 let events = second.events
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
                 }
             }
             defer { traffic.cancel() }
-            try await eventually("the later one has a new id", seconds: 30) { second.id != Self.id.description }
+            try await eventually("the second peer has a new ID", seconds: 30) { second.id != Self.id.description }
             try await eventually("three members that agree", seconds: 30) {
                 peers.allSatisfy { $0.snapshot().memberCount == 3 } && Set(peers.map { $0.snapshot().placementDigest }).count == 1
             }
@@ -108,10 +108,10 @@ import PeerCacheTestTraits
             group.addTask { try await peer.run() }
             try await eventually("peer listens") { peer.address != nil }
             source.address.withLock { $0 = peer.address }
-            try await eventually("it was told its own address") { source.address.withLock { $0 == nil } }
+            try await eventually("discovery has returned the peer's own address") { source.address.withLock { $0 == nil } }
             let other = try CachePeer(configuration: testConfiguration(seeds: [try #require(peer.address)]))
             group.addTask { try await other.run() }
-            try await eventually("it has found itself and another") { peer.snapshot().memberCount == 2 }
+            try await eventually("the other peer has joined") { peer.snapshot().memberCount == 2 }
             #expect(peer.id == id)
         }
     }

@@ -84,7 +84,9 @@ private final class Stranger: ChannelInboundHandler {
             ended.fail(error)
             throw error
         }
-        let timeout = loop.scheduleTask(in: .seconds(60)) { ended.fail(NotInTime(description: "a stranger's connection is still open")) }
+        let timeout = loop.scheduleTask(in: .seconds(60)) {
+            ended.fail(NotInTime(description: "an unauthenticated client is still connected"))
+        }
         channel.writeAndFlush(ByteBuffer(bytes: script), promise: nil)
         defer { timeout.cancel() }
         return try await ended.futureResult.get()

@@ -39,7 +39,7 @@ import PeerCacheTestTraits
                 try await run(observer) { try await own.expect(1, "one") }
                 let other = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
                 try await run(other) {
-                    try await eventually("it is ready") { other.readiness.isReady }
+                    try await eventually("the observer is ready") { other.readiness.isReady }
                     #expect(other.snapshot().memberCount > 0)
                     try await cache(other).expect(1, "one")
                 }
@@ -71,7 +71,9 @@ import PeerCacheTestTraits
             defer { reader.cancel() }
             let own = cache(observer)
             try await run(observer) {
-                try await eventually("it knows the members") { observer.snapshot().memberCount == 3 && observer.readiness.isReady }
+                try await eventually("the observer knows the members") {
+                    observer.snapshot().memberCount == 3 && observer.readiness.isReady
+                }
                 #expect(observer.snapshot().placementDigest == peers[0].snapshot().placementDigest)
                 for key in 0..<60 { try await own.set(key, "value \(key)") }
                 for key in 0..<60 { try await caches[key % 3].expect(key, "value \(key)") }
@@ -82,13 +84,13 @@ import PeerCacheTestTraits
 
                 let late = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                 try await run(late) {
-                    try await eventually("it sees a join") { observer.snapshot().memberCount == 4 }
+                    try await eventually("the observer sees the new member") { observer.snapshot().memberCount == 4 }
                     let id = late.id
-                    try await eventually("and tells") {
+                    try await eventually("the observer emits a joined event") {
                         events.withLock { $0.contains { if case .joined(let member) = $0 { member.id == id } else { false } } }
                     }
                 }
-                try await eventually("it sees a departure") { observer.snapshot().memberCount == 3 }
+                try await eventually("the observer sees the member leave") { observer.snapshot().memberCount == 3 }
                 try await own.expect(8, "value 8")
                 #expect(peers.allSatisfy { !$0.snapshot().members.contains { $0.id == observer.id } })
                 #expect(!observer.snapshot().members.contains { $0.id == observer.id })
@@ -117,7 +119,7 @@ import PeerCacheTestTraits
                     group.cancelAll()
                 }
                 try await eventually("one member") { observer.snapshot().memberCount == 1 && observer.readiness.isReady }
-                for key in 0..<30 { try await eventually("it writes") { (try? await own.set(key, "late")) != nil } }
+                for key in 0..<30 { try await eventually("the observer's write succeeds") { (try? await own.set(key, "late")) != nil } }
                 for key in 0..<30 { try await own.expect(key, "late") }
             }
         }
@@ -156,7 +158,7 @@ import PeerCacheTestTraits
             let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
             let before = try #require(peers[0].cluster.directory.connection(to: peers[1].cluster.me))
             let impostor = Task { try await ask([], as: peers[1].cluster.me, port: port) }
-            try await eventually("it is connected") { peers[0].cluster.directory.observerCount == 1 }
+            try await eventually("the observer is connected") { peers[0].cluster.directory.observerCount == 1 }
             #expect(peers[0].cluster.directory.connection(to: peers[1].cluster.me) === before)
             #expect(peers[0].cluster.directory.all().count == 1)
             for key in 0..<20 { try await caches[0].set(key, "value \(key)") }
@@ -170,7 +172,7 @@ import PeerCacheTestTraits
             let seeds = peers.compactMap(\.address)
             let first = try CachePeer(configuration: testConfiguration(seeds: seeds) { ($0.role, $0.security) = (.observer, .insecure) })
             try await run(first) {
-                try await eventually("the first is connected") { first.readiness.isReady }
+                try await eventually("the first observer is connected") { first.readiness.isReady }
                 let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
                 #expect(try await ask([.request(request(.readClock, id: 9))], port: port) == .closed)
             }

@@ -64,9 +64,9 @@ import PeerCacheTestTraits
             try await eventually("the loads run") { loader.running == ["a", "b", "c"] }
             // A local caller also waits for one of the keys.
             async let other = cache.get("b")
-            try await eventually("it is shared") { cache.core.counters.value(.coalescedWaits) == 1 }
+            try await eventually("the load is shared") { cache.core.counters.value(.coalescedWaits) == 1 }
             cancel(connection, id: 5)
-            try await eventually("two are cancelled") { loader.running == ["b"] }
+            try await eventually("two loads are cancelled") { loader.running == ["b"] }
             loader.release("b")
             #expect(try await other == "row b")
             #expect(cache.core.loadsRunning == 0)
@@ -82,14 +82,14 @@ import PeerCacheTestTraits
             try await eventually("the loads run") { loader.running == ["a", "b", "c", "d"] }
             // Completing one request does not affect the others with the same ID.
             loader.release("b")
-            try await eventually("one has ended") { cache.core.loadsRunning == 3 }
+            try await eventually("one load has finished") { cache.core.loadsRunning == 3 }
             cancel(connection, id: 5)
-            try await eventually("the others of the id are cancelled") { loader.running == ["d"] }
+            try await eventually("the other loads with that ID are cancelled") { loader.running == ["d"] }
             ask(connection, id: 5, ["e"])
-            try await eventually("the id can be used again") { loader.running == ["d", "e"] }
+            try await eventually("the ID can be reused") { loader.running == ["d", "e"] }
             loader.release("d")
             loader.release("e")
-            try await eventually("all have ended") { cache.core.loadsRunning == 0 }
+            try await eventually("all loads have finished") { cache.core.loadsRunning == 0 }
         }
     }
 
@@ -100,7 +100,7 @@ import PeerCacheTestTraits
             ask(connection, id: 7, ["d", "e", "f"])
             try await eventually("the loads run") { loader.running.count == 6 }
             connection.close(.leaving)
-            try await eventually("all are cancelled") { loader.running.isEmpty && cache.core.loadsRunning == 0 }
+            try await eventually("all loads are cancelled") { loader.running.isEmpty && cache.core.loadsRunning == 0 }
         }
     }
 }
