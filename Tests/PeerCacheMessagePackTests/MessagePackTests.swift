@@ -118,7 +118,7 @@ private struct Ladder: Encodable {
     /// A stored value may be truncated or corrupted. Decoding it must fail promptly and never crash.
     @Test(arguments: Seeds.chosen(1...1)) func malformedInputThrows(seed: UInt64) throws {
         let bytes = try MessagePackEncoder.encode(Everything(long: "x"))
-        print("changed MessagePack: PEERCACHE_SEED=\(seed)")
+        print("corrupted MessagePack: PEERCACHE_SEED=\(seed)")
         for length in 0..<bytes.count {
             #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Everything.self, from: Array(bytes[..<length])) }
         }

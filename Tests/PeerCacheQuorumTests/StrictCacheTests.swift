@@ -37,7 +37,7 @@ import PeerCacheTestTraits
     ) async throws {
         try await withCluster(of: count, configure: { $0.minimumPeers = count / 2 + 1 }) { peers in
             let caches = peers.map { cache($0, source) }
-            try await eventually("all vote") { isVoting(peers) }
+            try await eventually("all peers are voting") { isVoting(peers) }
             try await body(peers, caches)
         }
     }
@@ -119,7 +119,7 @@ import PeerCacheTestTraits
         try await runAlone(testConfiguration { $0.minimumPeers = 1 }) { peer in
             try await eventually("ready") { peer.readiness.isReady }
             _ = cache(peer)
-            try await eventually("it says why not") {
+            try await eventually("readiness reports the reason") {
                 peer.readiness.reasons == ["strict caches need 2 peers that hold slots, and there are 1"]
             }
         }
@@ -142,13 +142,13 @@ import PeerCacheTestTraits
                 let peer = try CachePeer(configuration: testConfiguration(seeds: [seed]) { $0.minimumPeers = 2 })
                 let late = cache(peer)
                 try await gracefully(peer) {
-                    try await eventually("four vote") { isVoting(peers + [peer]) }
+                    try await eventually("four peers are voting") { isVoting(peers + [peer]) }
                     for key in 0..<100 where try await late.get(key) != "value \(key)" {
                         Issue.record("round \(round): key \(key) is gone")
                     }
                     try await late.set(round, "value \(round)")
                 }
-                try await eventually("three vote") { isVoting(peers) }
+                try await eventually("three peers are voting") { isVoting(peers) }
                 for key in 0..<100 where try await caches[1].get(key) != "value \(key)" {
                     Issue.record("round \(round): key \(key) is lost")
                 }
@@ -173,7 +173,9 @@ import PeerCacheTestTraits
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
             func isHeld(_ key: Int) -> Bool { late.held(late.key(key.keyBytes)) != nil }
-            try await eventually("repaired") { hashes.indices.allSatisfy { isHeld($0) || dropped.contains(BucketIndex(hash: hashes[$0])) } }
+            try await eventually("the voter is repaired") {
+                hashes.indices.allSatisfy { isHeld($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
+            }
             for key in stride(from: 0, to: 40, by: 4) { #expect(!isHeld(key)) }
             #expect(peers.prefix(2).reduce(0) { $0 + $1.cluster.counters.value(.bucketsRepaired) } > 0)
             #expect(late.counters.value(.served) == 0)
@@ -192,7 +194,7 @@ import PeerCacheTestTraits
             var options = options
             options.memoryMax = .megabytes(1)
             let caches = peers.map { $0.cache("strict", key: Int.self, value: String.self, options: options) }
-            try await eventually("all vote") { isVoting(peers) }
+            try await eventually("all peers are voting") { isVoting(peers) }
             try await caches[0].set(1, "small")
             let before = peers[0].cluster.counters.value(.copiesSent)
             try await expectError(.indeterminate) { try await caches[0].set(1, String(repeating: "x", count: 1_200_000)) }

@@ -192,7 +192,7 @@ import PeerCacheTestTraits
             try? await cache.core.writeMany(
                 (0..<8).map { .init(key: cache.core.key($0.keyBytes), value: value) }, ttl: nil, since: ClusterClock.monotonicNanoseconds)
             try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
-            #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch has used 700 ms of the second")
+            #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch used 700 of the 1000 ms")
         }
     }
 

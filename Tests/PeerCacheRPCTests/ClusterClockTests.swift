@@ -17,7 +17,7 @@ import PeerCacheTestTraits
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { try await first.run() }
-            try await eventually("it listens") { first.address != nil }
+            try await eventually("the first peer listens") { first.address != nil }
             let second = try CachePeer(
                 configuration: testConfiguration { $0.discovery = .custom(source) }, me: .random(), clock: wrong)
             let id = second.id
@@ -26,10 +26,10 @@ import PeerCacheTestTraits
             try await caches[1].set("old", "alone")
             try await caches[1].removeAll()
             source.found(try #require(first.address))
-            try await eventually("they are one cluster", seconds: 40) {
+            try await eventually("the peers have formed one cluster", seconds: 40) {
                 [first, second].allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
             }
-            #expect((second.id == id) == (seconds < 0), "only a clock that goes back needs another id")
+            #expect((second.id == id) == (seconds < 0), "the peer needs a new ID only if its clock moves backwards")
             for number in 0..<50 {
                 try await caches[number % 2].set("k\(number)", "v\(number)")
                 try await caches[1 - number % 2].expect("k\(number)", "v\(number)")

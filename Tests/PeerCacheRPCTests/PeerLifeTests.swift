@@ -42,14 +42,14 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let was = Lock((port: 0, id: ""))
             try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { peer in
-                try await eventually("they have met") { peers[0].snapshot().memberCount == 2 }
+                try await eventually("the second peer has joined") { peers[0].snapshot().memberCount == 2 }
                 let port = try #require(peer.address?.split(separator: ":").last.flatMap { Int($0) })
                 was.withLock { $0 = (port, peer.id) }
             }
             let (port, id) = was.withLock { $0 }
             #expect(throws: RawRequest.Failed.self) { try RawRequest(port: port) }
             // The status would be "dead" if the connection had closed before the peer announced its departure.
-            try await eventually("it has left") { peers[0].snapshot().members.first { $0.id == id }?.status == "left" }
+            try await eventually("the second peer has left") { peers[0].snapshot().members.first { $0.id == id }?.status == "left" }
         }
     }
 
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: testConfiguration { $0.requestTimeout = .seconds(60) })
         let life = peer.cluster.life
         #expect(life.start())
-        #expect(!life.start(), "run() was called before")
+        #expect(!life.start(), "run() was already called")
         let operation = Task { try await life.started() }
         life.enter(.searching(peer.transport, waitingEnds: nil))
         #expect(!life.speaksAsOwner)
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
         try await operation.value
         #expect(life.speaksAsOwner)
         life.stop(peer.transport)
-        #expect(life.speaksAsOwner, "it still answers")
+        #expect(life.speaksAsOwner, "a stopping peer still serves requests")
         life.found(false)
         guard case .stopping = life.now else {
             Issue.record("\(life.now)")

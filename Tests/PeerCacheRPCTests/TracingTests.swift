@@ -28,7 +28,7 @@ import PeerCacheTestTraits
                 }
             }
             // Until the peers are ready, the owner also queries previous owners, which would add spans.
-            try await eventually("the keys are placed") { peers.allSatisfy(\.readiness.isReady) }
+            try await eventually("all peers are ready") { peers.allSatisfy(\.readiness.isReady) }
             var id = 0
             while try await caches[0].explain(id).isOwnedHere { id += 1 }
             try await withSpan("request") { _ in try await caches[0].expect(id, "row \(id)") }

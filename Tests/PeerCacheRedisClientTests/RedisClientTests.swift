@@ -48,7 +48,7 @@ import PeerCacheTestTraits
                 rest = rest.dropFirst(size)
                 while let reply = try RedisReplyParser(bytesMax: 5).next(&input) { replies.append(reply) }
             }
-            #expect(replies == expected && input.readableBytes == 0, "in pieces of \(size)")
+            #expect(replies == expected && input.readableBytes == 0, "chunk size \(size)")
         }
     }
 

@@ -54,7 +54,9 @@ import PeerCacheTestTraits
                 peer.regions?.links.forEach { ($0.observer as? CachePeer)?.cutOff(from: others?.peers.compactMap(\.address) ?? []) }
             }
             if others == nil { return }
-            try await eventually("the way is cut") { peers.allSatisfy { $0.snapshot().regions?.first?.isReached == false } }
+            try await eventually("the remote region is unreachable") {
+                peers.allSatisfy { $0.snapshot().regions?.first?.isReached == false }
+            }
         }
 
         func expect(_ cluster: TestCluster, _ keys: Range<Int>, _ value: String?) async throws {
@@ -83,7 +85,7 @@ import PeerCacheTestTraits
                 for cluster in [eu, us] { _ = regions.caches(cluster) }
                 try await eu.settle()
                 try await us.settle()
-                try await eventually("the regions know each other") {
+                try await eventually("the regions are connected") {
                     (eu.peers + us.peers).allSatisfy { $0.snapshot().regions?.allSatisfy(\.isReached) == true }
                 }
                 try await body(regions)
@@ -105,7 +107,7 @@ import PeerCacheTestTraits
             // Writing the value that the other region already has does not invalidate it, and no invalidation is echoed back.
             let loads = rows.loads.withLock { $0 }
             for key in 20..<40 { try await us[key % 2].set(key, "new") }
-            try await eventually("all is told") {
+            try await eventually("all invalidations are delivered") {
                 (regions.eu.peers + regions.us.peers).allSatisfy { $0.snapshot().regions?.allSatisfy { $0.keysWaiting == 0 } == true }
             }
             for key in 20..<40 {
@@ -145,7 +147,9 @@ import PeerCacheTestTraits
             try await regions.cut(before, from: regions.us)
             regions.rows.write("new", to: 0..<50)
             for key in 0..<25 { try await regions.caches(regions.eu)[key % 2].remove(key) }
-            try await eventually("it is noted") { before.contains { ($0.snapshot().regions?.first?.keysWaiting ?? 0) > 0 } }
+            try await eventually("the invalidations are queued") {
+                before.contains { ($0.snapshot().regions?.first?.keysWaiting ?? 0) > 0 }
+            }
             try await regions.expect(regions.us, 0..<25, "old")
             let added = try await regions.eu.join()
             try await regions.cut([added], from: regions.us)
@@ -168,7 +172,7 @@ import PeerCacheTestTraits
             regions.rows.write("new", to: 0..<50)
             for key in keys { try await cache.remove(key) }
             try await regions.eu.kill(owner)
-            try await eventually("its successor tells") {
+            try await eventually("the successor has sent the invalidations") {
                 for key in keys where try await regions.caches(regions.us)[0].get(key) != "new" { return false }
                 return true
             }
@@ -183,7 +187,7 @@ import PeerCacheTestTraits
             regions.rows.write("new", to: 0..<5, in: ["eu"])
             for key in 0..<5 { try await regions.caches(regions.eu)[0].remove(key) }
             let loads = regions.rows.loads.withLock { $0 }
-            try await eventually("it is loaded from the late database") {
+            try await eventually("the keys are loaded from the lagging database") {
                 for key in 0..<5 { _ = try await regions.caches(regions.us)[0].get(key) }
                 return regions.rows.loads.withLock { $0 } >= loads + 5
             }
@@ -199,7 +203,7 @@ import PeerCacheTestTraits
             let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
             // For 30 seconds after the cluster forms, an owner cannot know whether other peers have written to its keys.
             for cluster in [regions.eu, regions.us] {
-                try await eventually("owners know what was written") {
+                try await eventually("the owners know of all writes to their keys") {
                     cluster.clock.advance(by: .seconds(1))
                     return regions.caches(cluster).map(\.core).allSatisfy { cache in
                         (0...30).allSatisfy {
@@ -256,14 +260,14 @@ import PeerCacheTestTraits
                 $0.otherRegions = ["us": .peers(["\(ClosedPorts.first)"])]
             })
         try await gracefully(eu) {
-            try await eventually("it listens") { eu.address != nil }
+            try await eventually("the peer listens") { eu.address != nil }
             let us = try CachePeer(
                 configuration: testConfiguration(seeds: [eu.address].compactMap(\.self)) {
                     $0.identity.region = "us"
                     $0.otherRegions = ["eu": .peers(["\(ClosedPorts.first)"])]
                 })
             try await gracefully(us) {
-                try await eventually("it says why") { us.readiness.reasons.contains { $0.contains("otherRegions") } }
+                try await eventually("readiness reports the reason") { us.readiness.reasons.contains { $0.contains("otherRegions") } }
                 #expect(us.snapshot().memberCount == 1 && eu.snapshot().memberCount == 1)
             }
         }

@@ -79,7 +79,7 @@ struct SimulatedRegion {
         heal()
         pass(12_000)
         let hasOlder = (0..<Self.keys).filter { key in held[key].map { $0.version < rows[key].last!.version && $0.ends > now } ?? false }
-        if lag == 0, longestCut == 0, !hasOlder.isEmpty { return "outdated after 12 s: keys \(hasOlder)" }
+        if lag == 0, longestCut == 0, !hasOlder.isEmpty { return "stale after 12 s: keys \(hasOlder)" }
         pass(2 * max(lag, min(longestCut, 600_000)) + 20_000)
         for key in 0..<Self.keys {
             read(key)

@@ -88,7 +88,7 @@ struct SimulatedValues {
                 for key in 0..<Self.keys {
                     let version = region.copies[key].version
                     if let version, version < rows[key] {
-                        return "region \(number) holds version \(version) of key \(key), the last is \(rows[key])"
+                        return "region \(number) has version \(version) of key \(key), but the latest is \(rows[key])"
                     }
                     if key == alone, version == nil, losses == 0, slowest < 100 { return "region \(number) never got key \(key)" }
                 }

@@ -95,7 +95,7 @@ import PeerCacheTestTraits
         let cache = peer.cache("c", key: Int.self, value: String.self)
         try await cache.set(1, "before")
         try await gracefully(peer) {
-            try await eventually("it runs") { if case .alone(isRun: true) = peer.cluster.life.now { true } else { false } }
+            try await eventually("the peer is running") { if case .alone(isRun: true) = peer.cluster.life.now { true } else { false } }
             try await expectError(.alreadyRunning) { try await peer.run() }
             try await cache.expect(1, "before")
         }

@@ -32,7 +32,7 @@ import PeerCacheTestTraits
 @Test(.realTime) func aCancelledPeerEnds() async throws {
     let peer = try CachePeer(configuration: testConfiguration())
     let running = Task { try await peer.run() }
-    try await eventually("it listens") { peer.address != nil }
+    try await eventually("the peer listens") { peer.address != nil }
     running.cancel()
     try await running.value
 }

@@ -33,7 +33,7 @@ import PeerCacheTestTraits
         let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
         let text = error.map { "\($0)" } ?? ""
         #expect(text.contains("put the tenant into the key"))
-        #expect(text.split(separator: "4096", omittingEmptySubsequences: false).count == 2, "the limit once: \(text)")
+        #expect(text.split(separator: "4096", omittingEmptySubsequences: false).count == 2, "the limit should appear once: \(text)")
     }
 
     @Test func portInUseErrorIncludesAddressAndSystemError() async throws {
@@ -228,7 +228,7 @@ import PeerCacheTestTraits
         #expect(try await cache.get(1)?.count == 10)
         size.withLock { $0 = 2_000 }
         clock.advance(by: .seconds(61))
-        try await eventually("the older one has gone") { try await cache.get(1)?.count == 2_000 }
+        try await eventually("the old value is removed") { try await cache.get(1)?.count == 2_000 }
         for _ in 0..<3 {
             clock.advance(by: .seconds(3_600))
             #expect(try await cache.get(1)?.count == 2_000)
@@ -242,7 +242,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].set(key, long) }
-                for cache in caches { try await eventually("it has gone") { try await cache.get(key) == nil } }
+                for cache in caches { try await eventually("the previous value is removed") { try await cache.get(key) == nil } }
                 // A failed update leaves the value unchanged.
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].update(key) { $0 = long } }

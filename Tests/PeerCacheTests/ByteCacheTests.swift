@@ -49,7 +49,7 @@ import PeerCacheTestTraits
                 try await plain[2].set(key(id), ByteBuffer(string: "new \(id)"), ttl: nil)
                 let new = try #require(try await plain[1].get(key(id)))
                 #expect(new.value == ByteBuffer(string: "new \(id)") && new.ttl == nil)
-                try await eventually("near copies hear of it") { try await texts.get("key \(id)") == "new \(id)" }
+                try await eventually("the near-cache entry is invalidated") { try await texts.get("key \(id)") == "new \(id)" }
             }
             let many = try await plain[2].getMany([key(7), key(100), key(3), key(7)])
             #expect(many.map { $0.map { String(buffer: $0) } } == ["new 7", nil, "new 3", "new 7"])

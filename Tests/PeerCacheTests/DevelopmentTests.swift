@@ -19,7 +19,7 @@ import PeerCacheTestTraits
         try await withThrowingTaskGroup(of: Void.self) { group async throws in
             for peer in peers { group.addTask { try await peer.run() } }
             do {
-                try await eventually("all know each other") {
+                try await eventually("all peers have joined") {
                     peers.allSatisfy { $0.readiness.isReady && $0.snapshot().members.count == 3 }
                 }
             } catch { Issue.record("\(error): \(peers.map(\.readiness.reasons))") }

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
                 #expect(counter.nearHits + counter.ownHits + counter.peerHits + counter.misses == 160)
                 #expect(counter.nearHits > 0 && counter.loadErrors == 0)
             }
-            #expect(counters.reduce(0) { $0 + $1.loads } == 120, "100 rows once, and ten that do not exist from each peer")
+            #expect(counters.reduce(0) { $0 + $1.loads } == 120, "100 rows are loaded once, and 10 missing rows once per peer")
             // The snapshot's counters reach swift-metrics within a second or two.
             let nearHits = counters.reduce(0) { $0 + $1.nearHits }
             let labels = [("cluster", "test"), ("cache", "c"), ("served", "near")]
@@ -40,7 +40,9 @@ import PeerCacheTestTraits
 
     @Test func peerIsNotReadyIfNoPeerOwnsSlots() async throws {
         try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
-            try await eventually("it says so") { peer.readiness.reasons == ["no peer holds slots: all have weight 0 or are leaving"] }
+            try await eventually("readiness reports the reason") {
+                peer.readiness.reasons == ["no peer holds slots: all have weight 0 or are leaving"]
+            }
         }
     }
 
@@ -80,7 +82,7 @@ import PeerCacheTestTraits
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             for id in 0..<30 { try await cache.set(id, "v") }
             try await ScriptedPeer.join(peers[0], weight: 1) { silent, _ in
-                try await eventually("the silent one owns keys") {
+                try await eventually("the unresponsive peer owns slots") {
                     peers[0].snapshot().members.contains { $0.id == silent.id.description && $0.ownedSlots > 0 }
                 }
                 var isSilent = 0
@@ -126,7 +128,7 @@ import PeerCacheTestTraits
                     }
                 }
                 func warnings() -> [String] { log.lines.filter { $0.hasPrefix("warning another peer uses") } }
-                try await eventually("it is logged") { !warnings().isEmpty }
+                try await eventually("the warning is logged") { !warnings().isEmpty }
                 #expect(warnings().count == 1, "\(warnings())")
                 #expect(["not registered here", "cache\": new", other.id.description].allSatisfy { warnings()[0].contains($0) })
             }
@@ -149,7 +151,7 @@ import PeerCacheTestTraits
         #expect(log.lines.count == 1)
         #expect(log.lines[0].contains("10.0.0.2:7600 suspect, 10.0.0.3:7600 dead for 3"), "\(log.lines)")
         #expect(!log.lines[0].contains("10.0.0.4") && !log.lines[0].contains("10.0.0.5"))
-        #expect(!log.lines[0].contains("10.0.0.1"), "it was started anew")
+        #expect(!log.lines[0].contains("10.0.0.1"), "the peer at this address has restarted")
     }
 
     @Test func membershipChangesAreLoggedAtInfoWithoutSecrets() async throws {
@@ -157,11 +159,13 @@ import PeerCacheTestTraits
         try await withCluster(of: 1, configure: { $0.logger = log.logger }) { peers in
             let seed = try #require(peers[0].address)
             try await runAlone(testConfiguration(seeds: [seed])) { other in
-                try await eventually("joined") { log.lines.contains { $0.contains("peer joined") } }
+                try await eventually("the join is logged") { log.lines.contains { $0.contains("peer joined") } }
                 // A peer announces its departure only to the members that it knows.
                 try await eventually("the other peer has joined") { other.snapshot().memberCount == 2 && other.readiness.isReady }
             }
-            try await eventually("left") { log.lines.contains { $0.contains("peer left") || $0.contains("peer is leaving") } }
+            try await eventually("the departure is logged") {
+                log.lines.contains { $0.contains("peer left") || $0.contains("peer is leaving") }
+            }
             #expect(!log.lines.contains { $0.contains("a secret of the tests") })
         }
     }

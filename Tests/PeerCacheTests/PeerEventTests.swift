@@ -30,8 +30,8 @@ private final class Heard: Sendable {
                 try await eventually("two members") { peer.snapshot().memberCount == 2 }
                 inner.cancelAll()
             }
-            try await eventually("the second has left") { peer.snapshot().memberCount == 1 }
-            try await eventually("both have heard") {
+            try await eventually("the second peer has left") { peer.snapshot().memberCount == 1 }
+            try await eventually("both subscribers have received the event") {
                 heard.allSatisfy { $0.events.withLock { $0.contains(.left(id: id)) } }
             }
             running.cancel()
@@ -41,7 +41,7 @@ private final class Heard: Sendable {
         let both = heard.map { $0.events.withLock { $0 } }
         #expect(both[0] == both[1])
         guard case .joined(let member)? = both[0].first(where: { if case .joined = $0 { true } else { false } }) else {
-            Issue.record("nobody joined: \(both[0])")
+            Issue.record("no joined event: \(both[0])")
             return
         }
         #expect(member.id == id && member.name == "second" && member.address.hasPrefix("127.0.0.1:"))

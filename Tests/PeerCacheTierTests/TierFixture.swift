@@ -36,7 +36,7 @@ extension TierFixture {
 
     /// Waits until all pending writes, including each cache's watermark, have reached the store.
     func expectIdle(_ peers: [CachePeer]) async throws {
-        try await eventually("the tier knows of all") {
+        try await eventually("all pending writes have reached the tier") {
             peers.allSatisfy { peer in
                 guard let tier = peer.tier else { return true }
                 let caches = peer.engine.caches.all.filter { $0.backingStore != nil }

@@ -46,10 +46,10 @@ import PeerCacheTestTraits
             store.become(.hangs)
             let reads = store.reads
             async let early = caches[0].get(1)
-            try await eventually("the store is asked") { store.reads > reads }
+            try await eventually("the tier read has started") { store.reads > reads }
             source[1] = "new"
             async let removal: Void = caches[0].remove(1)
-            try await eventually("it is removed here") { peers[0].tier?.pendingCount == 1 }
+            try await eventually("the removal is applied locally") { peers[0].tier?.pendingCount == 1 }
             store.become(.works)
             try await removal
             let first = try await early
@@ -70,13 +70,13 @@ import PeerCacheTestTraits
             store.restart(as: "second")
             store.become(.fails)
             var key = 2
-            try await eventually("they notice") {
+            try await eventually("the peers detect the outage") {
                 key += 1
                 try await caches[0].set(key, "x")
                 return !peers.contains { $0.tier?.isUp == true }
             }
             store.become(.works)
-            try await eventually("they connect again") { peers.allSatisfy { $0.tier?.isUp == true } }
+            try await eventually("the peers reconnect") { peers.allSatisfy { $0.tier?.isUp == true } }
             try await expectIdle(peers)
             // Drop the tombstones, because peers do not keep them forever.
             for core in caches.map(\.core) {
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
             let cache = third.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
             let run = Task { try await third.run() }
             defer { run.cancel() }
-            try await eventually("it belongs to them") {
+            try await eventually("the third peer has joined") {
                 (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
             }
             for key in 0..<60 { try await cache.expect(key, "old") }
@@ -133,7 +133,7 @@ import PeerCacheTestTraits
             #expect(third.tier?.pendingCount != 0)
             run.cancel()
             _ = await run.result
-            try await eventually("it has gone") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
+            try await eventually("the third peer has left") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
             store.become(.works)
             try await expectIdle(peers)
         }

@@ -92,7 +92,7 @@ import PeerCacheTestTraits
             for key in 50..<100 { try await caches[0].set(key, "kept") }
             try await expectIdle(peers)
             store.drop(floor)
-            try await eventually("the floor is there again") { store[floor] != nil }
+            try await eventually("the watermark is rewritten") { store[floor] != nil }
         }
         try await withPeers(1, hasLoader: false) { _, caches in
             for key in 0..<100 { try await caches[0].expect(key, key < 50 ? nil : "kept") }

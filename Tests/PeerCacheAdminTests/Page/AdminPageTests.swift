@@ -56,7 +56,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: ClusterFixture.allCases) func everyFindingStatesWhetherActionIsNeeded(_ fixture: ClusterFixture) {
         let findings = fixture.status.findings, levels = findings.map(\.level)
-        #expect(levels == levels.sorted(by: >), "what needs a person comes first")
+        #expect(levels == levels.sorted(by: >), "findings that need action come first")
         for finding in findings {
             #expect(finding.toDo.hasPrefix("Nothing to do") == (finding.level == .moving), "\(finding)")
             #expect(finding.toDo.isEmpty == (finding.level == .good), "\(finding)")
@@ -266,6 +266,6 @@ import PeerCacheTestTraits
         let top = keys.top(3)
         #expect(top.first?.key.bytes == [1])
         #expect((0.25...0.4).contains(top.first?.share ?? 0))
-        #expect((6_000_000...11_000_000).contains(keys.top(1).map { $0.reads / $0.share }.first ?? 0), "of 9.6 million reads")
+        #expect((6_000_000...11_000_000).contains(keys.top(1).map { $0.reads / $0.share }.first ?? 0), "9.6 million reads in total")
     }
 }

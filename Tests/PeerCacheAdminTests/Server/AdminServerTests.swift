@@ -91,7 +91,7 @@ import PeerCacheTestTraits
             pages.append(
                 try await RawRequest.ask(
                     port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"))
-            #expect(pages[5].contains("<dd>held</dd>"))
+            #expect(pages[5].contains("<dd>cached</dd>"))
             for (index, page) in pages.enumerated() {
                 #expect(page.hasPrefix("HTTP/1.1 200") && !page.contains("the value itself"))
                 if index == 2 { continue }
@@ -118,7 +118,7 @@ import PeerCacheTestTraits
             let form = "cache=sessions&form=Text&key=\(secret)"
             let found = try await RawRequest.ask(
                 port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)")
-            #expect(found.contains("<dd>held</dd>") && !found.contains(secret))
+            #expect(found.contains("<dd>cached</dd>") && !found.contains(secret))
             for path in ["/", "/caches/sessions", "/peers/\(peers[0].id)", "/metrics"] {
                 let page = try await RawRequest.get(port, path)
                 #expect(page.hasPrefix("HTTP/1.1 200") && page.contains("sessions") && !page.contains(secret), "\(path)")
@@ -149,7 +149,7 @@ import PeerCacheTestTraits
             let value = [UInt8](repeating: 1, count: 10_000)
             for id in 0..<200 { try await sessions.set(id, value) }
             var page = "", number = 0
-            try await eventually("the pages have taken their half") {
+            try await eventually("the pages cache fills its half of the store") {
                 for offset in 0..<500 { _ = try await pages.getOrLoad("/login?utm=\(number + offset)") { value } }
                 number += 500
                 page = try await RawRequest.get(port, "/")
@@ -237,7 +237,7 @@ import PeerCacheTestTraits
             #expect(page.contains("All 3 peers are healthy"), "\(page)")
             for peer in peers { #expect(page.contains("/peers/\(peer.id)")) }
             try await ScriptedPeer.join(peers[0], weight: 0, script: { $0 == .status ? .overloaded : nil }) { other, _ in
-                try await eventually("it is shown") {
+                try await eventually("the scripted peer is listed") {
                     let page = try await RawRequest.get(port, "/")
                     return page.contains("/peers/\(other.id)") && page.contains("no status")
                 }
@@ -273,7 +273,9 @@ import PeerCacheTestTraits
                         return true
                     }
                 ) { scripted, _ in
-                    try await eventually("it is shown") { try await RawRequest.get(port, "/").contains("/peers/\(scripted.id)") }
+                    try await eventually("the scripted peer is listed") {
+                        try await RawRequest.get(port, "/").contains("/peers/\(scripted.id)")
+                    }
                     expect(200, try await RawRequest.get(port, "/peers/\(scripted.id)"))
                 }
             }

@@ -46,7 +46,7 @@ import PeerCacheTestTraits
             #expect(source.loads.load(ordering: .relaxed) == loads + 4)
             source.version.store(6, ordering: .relaxed)
             cluster.clock.advance(by: .seconds(61))
-            try await eventually("it is refreshed") { cluster.peers.allSatisfy { source.settings($0).value.version == 6 } }
+            try await eventually("the value is refreshed") { cluster.peers.allSatisfy { source.settings($0).value.version == 6 } }
             #expect(source.loads.load(ordering: .relaxed) == loads + 5)
             #expect(source.settings(cluster.peers[0]).age.map { $0 < .seconds(60) } == true)
         }
@@ -75,7 +75,9 @@ import PeerCacheTestTraits
                 reloading.cancel()
                 _ = await reloading.result
                 try await cluster.join()
-                try await eventually("all have the same") { Set(cluster.peers.map { source.settings($0).value.version }).count == 1 }
+                try await eventually("all peers have the same version") {
+                    Set(cluster.peers.map { source.settings($0).value.version }).count == 1
+                }
             }
             let (one, others) = (cluster.peers[0], Array(cluster.peers[1...]))
             try await cluster.divide([one])
@@ -83,7 +85,7 @@ import PeerCacheTestTraits
             try await source.settings(others[0]).reload()
             #expect(others.allSatisfy { source.settings($0).value.version == 9 } && source.settings(one).value.version < 9)
             try await cluster.heal()
-            try await eventually("it is told") { source.settings(one).value.version == 9 }
+            try await eventually("the isolated peer receives the new version") { source.settings(one).value.version == 9 }
         }
     }
 

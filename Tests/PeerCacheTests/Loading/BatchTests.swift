@@ -40,12 +40,12 @@ import PeerCacheTestTraits
             let database = Database(), caches = peers.map { cache($0, database) }
             let values = try await caches[0].getMany(0..<200)
             #expect(values.count == 100 && values.allSatisfy { $0.value == "row \($0.key)" })
-            #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<200), "each key once")
+            #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<200), "each key is loaded once")
             // There are two queries unless the machine stalled during the call.
             #expect(database.queries.count <= 6, "\(database.queries.map(\.count))")
             let before = database.queries.count
             #expect(try await caches[1].getMany(0..<200).count == 100)
-            #expect(database.queries.count == before, "values are stored, and that there are none")
+            #expect(database.queries.count == before, "both values and absences are cached")
         }
     }
 
@@ -96,7 +96,9 @@ import PeerCacheTestTraits
                 return Dictionary(uniqueKeysWithValues: keys.map { ($0, Loaded("call \(call)")) })
             }
             let reader = Task { try await cache.getMany([1, 2]) }
-            try await eventually("it loads") { peers[0].snapshot().caches["rows"]?.loadsRunning == 2 && calls.withLock { $0 } > 0 }
+            try await eventually("the loader is running") {
+                peers[0].snapshot().caches["rows"]?.loadsRunning == 2 && calls.withLock { $0 } > 0
+            }
             try await cache.remove(1)
             isOpen.withLock { $0 = true }
             #expect(try await reader.value.count == 2)
@@ -115,7 +117,7 @@ import PeerCacheTestTraits
             return [1: Loaded("one")]
         }
         let first = Task { try await batcher.load(1)?.value }, second = Task { try await batcher.load(2)?.value }
-        try await eventually("it loads") { calls.withLock { $0 } == 1 }
+        try await eventually("the loader is running") { calls.withLock { $0 } == 1 }
         second.cancel()
         await #expect(throws: CancellationError.self) { try await second.value }
         isOpen.withLock { $0 = true }

@@ -49,7 +49,7 @@ import PeerCacheTestTraits
             }
             #expect(fixture.source.loads == 0 && fixture.caches.allSatisfy { $0.core.loadsRunning == 0 })
             let reader = Task { try await fixture.caches[0].get(50) }
-            try await eventually("it loads") { fixture.source.loads == 1 }
+            try await eventually("the loader is running") { fixture.source.loads == 1 }
             try await expect(nil, 50, fixture)
             fixture.source.answers(.value("loaded"))
             #expect(try await reader.value == "loaded")

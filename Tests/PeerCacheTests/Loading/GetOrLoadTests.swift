@@ -31,7 +31,7 @@ import PeerCacheTestTraits
 
     /// Waits until at least `count` reads across all peers have joined a running load.
     private func join(_ fixture: LoadingFixture, _ count: Int) async throws {
-        try await eventually("\(count) wait") {
+        try await eventually("\(count) reads have joined a load") {
             fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) } >= count
         }
     }
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let held = Gate(), next = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await held.pass())" } }
-                try await eventually("it loads") { held.calls == 1 }
+                try await eventually("the closure is running") { held.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "next \(try await next.pass())" } } }
                 try await join(fixture, before + others.count)
                 first.cancel()
@@ -95,7 +95,7 @@ import PeerCacheTestTraits
             for key in 0..<4 {
                 let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[0].getOrLoad(key) { (try? await gate.pass()).map { "\($0)" } } }
-                try await eventually("it loads") { gate.calls == 1 }
+                try await eventually("the closure is running") { gate.calls == 1 }
                 let readers = fixture.caches.map { cache in Task { try await cache.get(key) } }
                 try await join(fixture, before + readers.count)
                 first.cancel()
@@ -111,7 +111,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let held = Gate(), never = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await held.pass())" } }
-                try await eventually("it loads") { held.calls == 1 }
+                try await eventually("the closure is running") { held.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "\(try await never.pass())" } } }
                 try await join(fixture, before + others.count)
                 for other in others { other.cancel() }
@@ -129,7 +129,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let gate = Gate()
                 let reader = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await gate.pass())" } }
-                try await eventually("it loads") { gate.calls == 1 }
+                try await eventually("the closure is running") { gate.calls == 1 }
                 try await fixture.caches[1].remove(key)
                 gate.open()
                 #expect(try await reader.value == "1")
@@ -197,10 +197,10 @@ import PeerCacheTestTraits
             let slow = Gate(), fast = Gate()
             fast.open()
             let first = Task { try await fixture.caches[0].getOrLoad(1) { "slow \(try await slow.pass())" } }
-            try await eventually("it loads") { slow.calls == 1 }
+            try await eventually("the closure is running") { slow.calls == 1 }
             #expect(try await fixture.caches[1].getOrLoad(1) { "fast \(try await fast.pass())" } == "fast 1")
             slow.open()
-            #expect(try await first.value == "slow 1", "it gets its own value")
+            #expect(try await first.value == "slow 1", "the slow caller gets its own value")
             try await fixture.expect("fast 1")
         }
     }
@@ -215,10 +215,12 @@ import PeerCacheTestTraits
             let leaving = cache(next)
             var holder: Task<String?, any Error>?, others: [Task<String?, any Error>] = []
             try await gracefully(next) {
-                try await eventually("it has joined") { next.readiness.isReady && peers.allSatisfy { $0.snapshot().memberCount == 3 } }
+                try await eventually("the third peer has joined") {
+                    next.readiness.isReady && peers.allSatisfy { $0.snapshot().memberCount == 3 }
+                }
                 let key = try #require((0..<1_000).first { peers[0].cluster.table.routing.isOwned(caches[0].core.hash($0.keyBytes)) })
                 holder = Task { try await leaving.getOrLoad(key) { "\(try await gate.pass())" } }
-                try await eventually("it loads") { gate.calls == 1 }
+                try await eventually("the closure is running") { gate.calls == 1 }
                 others = caches.map { cache in Task { try await cache.getOrLoad(key) { "next" } } }
             }
             for other in others { #expect(try await other.value == "next") }

@@ -35,7 +35,7 @@ import PeerCacheTestTraits
             let caches = peers.map {
                 $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: options) { _, old in source.load(old) }
             }
-            try await eventually("all answer") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
+            try await eventually("all slots are available") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
             try await body(caches, source, LoadingFixture(peers: peers, caches: caches, source: TestSource()))
         }
     }
@@ -75,7 +75,7 @@ import PeerCacheTestTraits
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), refreshAt: 0.5)) { caches, source, fixture in
             source.returns(Loaded("new"))
             fixture.hold("fresh", since: 50)
-            try await eventually("it is replaced") { try await caches[0].get(1) == "new" }
+            try await eventually("the value is refreshed") { try await caches[0].get(1) == "new" }
             #expect(source.told == ["fresh"])
         }
     }
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
             for cache in caches { try await cache.expect(1, "partial") }
             source.returns(Loaded(nil, isStored: false))
             for cache in caches { try await cache.expect(1, nil) }
-            #expect(source.told == Array(repeating: "old", count: 2 * caches.count), "what is held stays")
+            #expect(source.told == Array(repeating: "old", count: 2 * caches.count), "the cached entry is unchanged")
         }
     }
 
@@ -98,7 +98,7 @@ import PeerCacheTestTraits
                 source.returns(Loaded("page", ttl: .milliseconds(100), tags: ["t"]))
                 try await caches[0].expect(key, "page")
                 source.returns(Loaded("page"))
-                try await eventually("it is loaded again") { try await caches[0].get(key) == "page" && source.told.last == "page" }
+                try await eventually("the value is reloaded") { try await caches[0].get(key) == "page" && source.told.last == "page" }
                 try await caches[1].removeAll(tagged: "t")
                 source.returns(Loaded("new"))
                 for cache in caches { try await cache.expect(key, "new") }
@@ -114,7 +114,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 _ = try await cache.getOrLoad(key) { _ in Loaded("page", ttl: .milliseconds(100), tags: ["t"]) }
                 let value = key.isMultiple(of: 2) ? "page" : "changed"
-                try await eventually("it is loaded again") {
+                try await eventually("the value is reloaded") {
                     var isReplaced = false
                     _ = try await cache.getOrLoad(key) { old in
                         isReplaced = old == "page"

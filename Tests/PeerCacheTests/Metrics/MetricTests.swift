@@ -111,10 +111,10 @@ import PeerCacheTestTraits
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             let sets = try metrics.expectCounter("peercache_sets_total", [("cluster", "test"), ("cache", "c")])
             for id in 0..<5 { try await cache.set(id, "x") }
-            try await eventually("they are reported") { sets.totalValue == 5 }
+            try await eventually("the sets are reported") { sets.totalValue == 5 }
             _ = peers[0].cache("c", key: Int.self, value: Int.self)
             try await cache.set(1, "x")
-            try await eventually("the next report has come") { sets.totalValue > 5 }
+            try await eventually("the next report has arrived") { sets.totalValue > 5 }
             #expect(sets.totalValue == 6)
         }
     }
@@ -155,15 +155,15 @@ import PeerCacheTestTraits
                     return key
                 }
             }[0]
-            try await eventually("all vote") { peers.allSatisfy { $0.readiness.isReady } }
+            try await eventually("all peers are ready") { peers.allSatisfy { $0.readiness.isReady } }
             #expect(try await strict.getMany([1]) == [1: 1])
             let reads = strict.core.metrics.operations.reading(.getMany)
-            #expect(reads.count == 1 && reads.nanoseconds >= 30_000_000, "the loader's time is part of it")
+            #expect(reads.count == 1 && reads.nanoseconds >= 30_000_000, "the duration includes the load")
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
             for key in 0..<8 { try await fast.set(key, key) }
             for _ in 0..<500 { _ = try await fast.getMany(0..<8) }
             let sampled = peer.engine.hotKeys.top(20).filter { $0.key.cache == fast.core.index }.reduce(0) { $0 + $1.reads }
-            #expect((1000...8000).contains(sampled), "of 4000 reads \(sampled)")
+            #expect((1000...8000).contains(sampled), "estimated \(sampled) of 4000 reads")
         }
     }
 
@@ -199,7 +199,7 @@ private struct Samples {
         var below: (series: String, count: Double) = ("", 0)
         for line in page.split(separator: "\n", omittingEmptySubsequences: false).dropLast() {
             if let (_, help) = try /# HELP ([a-z_]+) \S.*/.wholeMatch(in: line)?.output {
-                guard names.insert(String(help)).inserted else { throw Malformed(line: "twice: \(line)") }
+                guard names.insert(String(help)).inserted else { throw Malformed(line: "duplicate metric: \(line)") }
                 name = String(help)
             } else if let (_, typed, kind) = try /# TYPE ([a-z_]+) (counter|gauge|histogram)/.wholeMatch(in: line)?.output {
                 guard typed == name else { throw Malformed(line: String(line)) }
@@ -215,7 +215,7 @@ private struct Samples {
                 values["\(sample)\(labels ?? "")"] = number
                 guard sample.hasSuffix("_bucket"), let labels else { continue }
                 let series = labels.replacing(/le="[^"]+"/, with: "")
-                guard series != below.series || number >= below.count else { throw Malformed(line: "less than before: \(line)") }
+                guard series != below.series || number >= below.count else { throw Malformed(line: "bucket count decreases: \(line)") }
                 below = (String(series), number)
             } else {
                 throw Malformed(line: String(line))

@@ -106,7 +106,7 @@ import PeerCacheTestTraits
                 for key in 0..<30 { try await own.set(key, "v\(key)") }
                 for key in 0..<30 { try await own.expect(key, "v\(key)") }
             }
-            try await eventually("all have copies") { peers.allSatisfy { $0.snapshot().caches["c"]?.entries == 30 } }
+            try await eventually("every peer stores all entries") { peers.allSatisfy { $0.snapshot().caches["c"]?.entries == 30 } }
         }
     }
 
@@ -156,7 +156,7 @@ import PeerCacheTestTraits
                 name: [67], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: .max, staleMilliseconds: 0, isVersioned: true,
                 isRelayed: false)
             #expect(hosting.host(right) != nil)
-            #expect(hosting.host(right) == nil, "it is known")
+            #expect(hosting.host(right) == nil, "the cache is already hosted")
             #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.problem == nil)
         }
     }

@@ -22,7 +22,7 @@ import PeerCacheTestTraits
                 try await tasks.waitForAll()
             }
             try await eventually("two members") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
-            try await eventually("it has left") { peers[0].snapshot().members.contains { $0.status == "left" } }
+            try await eventually("the third peer has left") { peers[0].snapshot().members.contains { $0.status == "left" } }
             #expect(!peers[0].snapshot().members.contains { $0.status == "dead" })
             try await expectError(.shuttingDown) { _ = try await cache.get(2) }
             try await expectError(.alreadyRunning) { try await third.run() }
@@ -47,7 +47,7 @@ import PeerCacheTestTraits
             }
             for id in 0..<600 { try await caches[id % 2].expect(id, "row \(id)") }
             // Every key still has a replica, but a few reads may miss while the placement changes.
-            #expect(loads.withLock { $0 } <= 612, "600 keys, and at most 2 % of them again")
+            #expect(loads.withLock { $0 } <= 612, "at most 2 % of the 600 keys are reloaded")
         }
     }
 

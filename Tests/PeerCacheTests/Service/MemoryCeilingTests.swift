@@ -26,7 +26,7 @@ import PeerCacheTestTraits
             testDescription: "version 2, no limit", files: ["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/memory.max": "max\n"],
             bytes: machine, source: "the memory of this machine"),
         Case(
-            testDescription: "version 2, a group around it has less",
+            testDescription: "version 2, a parent group has a lower limit",
             files: [
                 "/proc/self/cgroup": "0::/system.slice/shop.service/web\n",
                 "/sys/fs/cgroup/system.slice/shop.service/web/memory.max": "4294967296\n",
@@ -53,7 +53,7 @@ import PeerCacheTestTraits
                 "/sys/fs/cgroup/memory/kubepods/pod1/memory.limit_in_bytes": "2147483648\n",
             ], bytes: 2 << 30, source: "the limit in /sys/fs/cgroup/memory/kubepods/pod1/memory.limit_in_bytes"),
         Case(
-            testDescription: "files that say nothing",
+            testDescription: "malformed files",
             files: ["/proc/self/cgroup": "x\n::\n0::/a:b\n", "/sys/fs/cgroup/memory.max": "\n", "/sys/fs/cgroup/a:b/memory.max": "-5\n"],
             bytes: machine, source: "the memory of this machine"),
     ]

@@ -59,10 +59,10 @@ import PeerCacheTestTraits
         let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
         let run = Task { try await peer.run() }
         defer { run.cancel() }
-        try await eventually("it listens") { peer.address != nil }
+        try await eventually("the peer listens") { peer.address != nil }
         try await ScriptedPeer.join(peer, weight: 1, script: { _ in nil }) { owner, _ in
             let write = Task { try await cache.set(1, "v") }
-            try await eventually("it has the write") { owner.count(of: .set) == 1 }
+            try await eventually("the owner has received the write") { owner.count(of: .set) == 1 }
             run.cancel()
             try await run.value
             try await expectError(.indeterminate) { try await write.value }
@@ -77,10 +77,10 @@ import PeerCacheTestTraits
         let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
         let run = Task { try await peer.run() }
         defer { run.cancel() }
-        try await eventually("it listens") { peer.address != nil }
+        try await eventually("the peer listens") { peer.address != nil }
         try await ScriptedPeer.join(peer, weight: 1, script: { _ in nil }) { owner, _ in
             let read = Task { try await cache.get(1) }
-            try await eventually("it is asked") { owner.count(of: .get) == 1 }
+            try await eventually("the owner has received the read") { owner.count(of: .get) == 1 }
             run.cancel()
             try await run.value
             try await expectError(.shuttingDown) { _ = try await read.value }
@@ -98,11 +98,13 @@ import PeerCacheTestTraits
                 let peer = try CachePeer(configuration: configuration(peers.compactMap(\.address)))
                 let group = ServiceGroup(services: [peer], logger: testConfiguration().logger)
                 tasks.addTask { try await group.run() }
-                try await eventually("it listens") { peer.address != nil }
+                try await eventually("the peer listens") { peer.address != nil }
                 peers.append(peer)
                 groups.append(group)
             }
-            try await eventually("all know all") { peers.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady } }
+            try await eventually("all peers have joined") {
+                peers.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
+            }
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             for key in 0..<100 { try await caches[0].set(key, "value") }
             for group in groups { await group.triggerGracefulShutdown() }
@@ -151,7 +153,7 @@ import PeerCacheTestTraits
             }
             let run = Task { try await third.run() }
             defer { run.cancel() }
-            try await eventually("all know all") {
+            try await eventually("all peers have joined") {
                 (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
             }
             for key in 0..<300 { try await caches[2].set(key, "value") }
@@ -182,7 +184,7 @@ import PeerCacheTestTraits
             #expect(mayHaveSuccessor([me: .leaving, other: gone, new: .alive]))
         }
         for there in [MemberStatus.alive, .suspect, .dead] { #expect(mayHaveSuccessor([me: .leaving, other: there])) }
-        #expect(mayHaveSuccessor([me: .leaving]), "forgotten: nobody knows how it ended")
+        #expect(mayHaveSuccessor([me: .leaving]), "the outcome for a purged member is unknown")
         #expect(CachePeer.mayHaveSuccessor(nil, []))
     }
 }

@@ -25,7 +25,7 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
             try await Task.sleep(for: .milliseconds(5))
         }
     }
-    throw NotInTime(description: "\(what): not within \(seconds) s")
+    throw NotInTime(description: "Timed out after \(seconds) s waiting for: \(what)")
 }
 
 /// Calls `withTestCluster` with the settings of `testConfiguration()`, so that the test can add peers that it runs itself.
@@ -83,7 +83,7 @@ func expectError(
 ) async throws -> PeerCacheError? {
     do {
         try await body()
-        Issue.record("no error, expected \(code)", sourceLocation: sourceLocation)
+        Issue.record("expected \(code), but no error was thrown", sourceLocation: sourceLocation)
     } catch let error as PeerCacheError {
         #expect(error.code == code, "\(error)", sourceLocation: sourceLocation)
         return error

@@ -71,7 +71,7 @@ struct LoadingFixture: Sendable {
 
     /// Waits until all peers are ready and all slots are available.
     static func answers(_ peers: [CachePeer]) async throws {
-        try await eventually("all answer") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
+        try await eventually("all slots are available") { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsSilent == 0 } }
     }
 
     /// Stores `value` directly on every peer, as if it had been written `seconds` ago.
