@@ -87,10 +87,10 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             for key in 0..<5_000 { try await caches[0].set(key, "v") }
-            let isOver = Lock(false)
+            let isDone = Lock(false)
             let listing = Task {
                 var lists = 0
-                while !isOver.withLock({ $0 }) {
+                while !isDone.withLock({ $0 }) {
                     let keys = Set(try await all(caches[lists % 2]))
                     #expect(keys.count == 5_000, "list \(lists)")
                     lists += 1
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
                     peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 }
                 }
             }
-            isOver.withLock { $0 = true }
+            isDone.withLock { $0 = true }
             #expect(try await listing.value > 2)
         }
     }

@@ -51,8 +51,8 @@ import PeerCacheTestTraits
                     guard explanation.owner == owner.id.description else { continue }
                     keys.append(key)
                     // Give the replica an older value.
-                    let holder = try #require(peers.first { $0.id == explanation.replicas.last })
-                    let connection = try #require(PeerID(holder.id).flatMap { owner.connection(to: $0) })
+                    let replica = try #require(peers.first { $0.id == explanation.replicas.last })
+                    let connection = try #require(PeerID(replica.id).flatMap { owner.connection(to: $0) })
                     try await apply(key, "old", Stamp(clock: written.clock - (1 << 16), origin: 1), over: connection)
                     try await caches[0].set(key, "new")
                 }
@@ -91,12 +91,14 @@ import PeerCacheTestTraits
                     let explanation = try await caches[0].explain(key)
                     guard explanation.owner == owner.id.description else { continue }
                     keys.append(key)
-                    let holders = try explanation.replicas.dropFirst().map { id in
+                    let replicas = try explanation.replicas.dropFirst().map { id in
                         try #require(peers.first { $0.id == id }.flatMap { PeerID($0.id) }.flatMap { owner.connection(to: $0) })
                     }
-                    try #require(holders.count == 2)
-                    for holder in holders { try await apply(key, "old", Stamp(clock: written.clock - (1 << 16), origin: 1), over: holder) }
-                    try await apply(key, "new", written, over: holders[1])
+                    try #require(replicas.count == 2)
+                    for replica in replicas {
+                        try await apply(key, "old", Stamp(clock: written.clock - (1 << 16), origin: 1), over: replica)
+                    }
+                    try await apply(key, "new", written, over: replicas[1])
                     try await caches[0].set(key, "new")
                 }
                 try #require(keys.count == 20)
@@ -123,17 +125,17 @@ import PeerCacheTestTraits
                     connection.respond(response)
                     return true
                 }
-            ) { silent, _ in
+            ) { unresponsive, _ in
                 try await eventually("all peers know the owner and serve their slots") {
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                 }
                 let routing = peers[0].cluster.table.routing, hash = { caches[0].core.hash($0.keyBytes) } as (Int) -> UInt64
-                let its = try #require((0..<1_000).first { routing.owner(hash($0)) == silent.id })
+                let unresponsiveKey = try #require((0..<1_000).first { routing.owner(hash($0)) == unresponsive.id })
                 // The unresponsive peer is not a replica of these keys.
-                let theirs = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
-                try await caches[0].set(its, "v")
-                try await eventually("the unresponsive owner is polled") { silent.count(of: .readClock) > 0 }
-                for key in theirs.prefix(10) { try await caches[0].set(key, "v") }
+                let otherKeys = (0..<1_000).filter { routing.holders(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
+                try await caches[0].set(unresponsiveKey, "v")
+                try await eventually("the unresponsive owner is polled") { unresponsive.count(of: .readClock) > 0 }
+                for key in otherKeys.prefix(10) { try await caches[0].set(key, "v") }
                 try await eventually("the other owner has answered") { peers[0].snapshot().journalEntries == 1 }
             }
         }

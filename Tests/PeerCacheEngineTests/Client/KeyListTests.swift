@@ -51,8 +51,8 @@ import PeerCacheTestTraits
             try await cache.set(keys[0], [1])
             for value in [nil, [2] as [UInt8]?] {
                 if let value { try await cache.set(keys[1], value) }
-                for asked in [keys, keys.reversed()] {
-                    try await expectError(.ambiguousKeys) { _ = try await cache.getMany(asked) }
+                for requested in [keys, keys.reversed()] {
+                    try await expectError(.ambiguousKeys) { _ = try await cache.getMany(requested) }
                 }
                 #expect(try await cache.getMany([keys[0], keys[0]]) == [keys[0]: [1]])
                 #expect(try await cache.getMany([keys[1], keys[1]])[keys[1]] == value)

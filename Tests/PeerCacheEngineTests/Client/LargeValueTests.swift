@@ -50,15 +50,15 @@ import PeerCacheTestTraits
         try await withCaches(options) { caches in
             let ids = Array(0..<30)
             for cache in caches {
-                let unwritten = await wrong(ids) { id in
+                let writeFailures = await wrong(ids) { id in
                     try await cache.set(id, self.value(id))
                     return true
                 }
-                #expect(unwritten == [])
+                #expect(writeFailures == [])
             }
             for cache in caches {
-                let unread = await wrong(ids + ids + ids + ids) { try await cache.get($0) == self.value($0) }
-                #expect(unread == [])
+                let readFailures = await wrong(ids + ids + ids + ids) { try await cache.get($0) == self.value($0) }
+                #expect(readFailures == [])
             }
         }
     }
@@ -71,8 +71,8 @@ import PeerCacheTestTraits
             try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
             var ids: [Int] = []
             for id in 0..<1000 where ids.count < 10 {
-                let place = try await caches[3].explain(id)
-                if place.isOwnedHere || place.replicas.contains(peers[3].id) { continue }
+                let explanation = try await caches[3].explain(id)
+                if explanation.isOwnedHere || explanation.replicas.contains(peers[3].id) { continue }
                 ids.append(id)
                 try await caches[0].set(id, [UInt8](repeating: 7, count: 1_000_000))
             }
@@ -83,8 +83,8 @@ import PeerCacheTestTraits
     /// Transferring all values takes longer than the timeout for a voter's response. The queued reads must not become misses.
     @Test func largeStrictReadsAreQueued() async throws {
         try await withReader { _, cache, ids in
-            let unread = await wrong((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
-            #expect(unread == [])
+            let readFailures = await wrong((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
+            #expect(readFailures == [])
         }
     }
 
@@ -95,15 +95,15 @@ import PeerCacheTestTraits
             try await Task.sleep(for: .milliseconds(600))
             for task in reading { task.cancel() }
             for task in reading { _ = await task.result }
-            let asked = { peer.cluster.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
-            try await eventually("the requests are cancelled", seconds: 2) { asked() < 10 }
+            let requestsInFlight = { peer.cluster.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
+            try await eventually("the requests are cancelled", seconds: 2) { requestsInFlight() < 10 }
         }
     }
 
     @Test func largeLoadedValuesAreQueued() async throws {
         try await withCaches(CacheOptions(copies: 1, nearFor: .zero), loader: { self.value($0) }) { caches in
-            let unread = await wrong(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
-            #expect(unread == [])
+            let readFailures = await wrong(Array(0..<60)) { try await caches[0].get($0) == self.value($0) }
+            #expect(readFailures == [])
         }
     }
 
@@ -119,8 +119,8 @@ import PeerCacheTestTraits
                 for task in reading { _ = await task.result }
             }
             for cache in caches {
-                let unread = await wrong(ids + ids) { try await cache.get($0) == self.value($0) }
-                #expect(unread == [])
+                let readFailures = await wrong(ids + ids) { try await cache.get($0) == self.value($0) }
+                #expect(readFailures == [])
             }
         }
     }

@@ -26,13 +26,14 @@ import PeerCacheTestTraits
                 return peer.cache(name, key: Int.self, value: String.self, options: options)
             }
             let sessions = cache("sessions", throwing: true), pages = cache("pages", throwing: false)
-            let holdsNothing: ScriptedPeer.Answer = { request, connection in
+            let reportNoSlots: ScriptedPeer.Answer = { request, connection in
                 guard request.kind == .claim else { return false }
                 Reply(id: request.id, connection: connection).send(
                     .body(ByteBuffer(bytes: PageWriter.claimAnswer(ClaimAnswer(), floors: []))))
                 return true
             }
-            try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: holdsNothing) { _, _ in
+            try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }, answer: reportNoSlots) {
+                _, _ in
                 try await eventually("both peers are in the placement") {
                     peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
                 }
@@ -83,12 +84,13 @@ import PeerCacheTestTraits
     @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()
-            let peer = cluster.peers[0], asker = cluster.peers[1].cluster.me
+            let peer = cluster.peers[0], requester = cluster.peers[1].cluster.me
             #expect(
-                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: peer.cluster.table.routing.digest, until: 0)
+                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: 0)
                     == nil)
             #expect(
-                peer.engine.replicator.answer(to: SlotSet(Slot.all), of: asker, placement: peer.cluster.table.routing.digest, until: .max)
+                peer.engine.replicator.answer(
+                    to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: .max)
                     != nil)
         }
     }

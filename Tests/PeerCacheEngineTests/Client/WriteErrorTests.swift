@@ -22,8 +22,8 @@ import PeerCacheTestTraits
 
     /// Publishes a placement in which a nonexistent peer owns all keys.
     private func giveEverythingToAGhost(_ core: Cluster) throws {
-        let ghost = PlacementMember(id: PeerID(high: 1, low: 1))
-        let placement = try Placement.build(members: [ghost], digest: 0x6057, ranks: 1)
+        let nonexistent = PlacementMember(id: PeerID(high: 1, low: 1))
+        let placement = try Placement.build(members: [nonexistent], digest: 0x6057, ranks: 1)
         core.table.publish(Routing(placement: placement, me: core.me, view: core.table.routing.view))
     }
 
@@ -104,9 +104,9 @@ import PeerCacheTestTraits
             for key in 0..<40 { try await caches[key % 2].set(key, 1, ttl: .milliseconds(20)) }
             for key in 0..<4 {
                 try await caches[0].set(key, 1, ttl: .milliseconds(150))
-                var isThere = true
-                while isThere {
-                    isThere = try await caches[key % 2].update(key) { value in
+                var exists = true
+                while exists {
+                    exists = try await caches[key % 2].update(key) { value in
                         value? += 1
                         return value != nil
                     }
@@ -123,11 +123,11 @@ import PeerCacheTestTraits
             ]
             for write in writes {
                 try await eventually("there is a connection") { core.directory.connection(to: owner.id)?.isClosed == false }
-                let gone = try #require(core.directory.connection(to: owner.id)), errors = core.counters.value(.peerErrors)
-                gone.closed()
+                let closedConnection = try #require(core.directory.connection(to: owner.id)), errors = core.counters.value(.peerErrors)
+                closedConnection.closed()
                 let writing = Task { try await write() }
                 try await eventually("the write fails on the closed connection") { core.counters.value(.peerErrors) > errors }
-                gone.channel.close(promise: nil)
+                closedConnection.channel.close(promise: nil)
                 try await writing.value
             }
         }
@@ -173,7 +173,7 @@ import PeerCacheTestTraits
     /// The caller owns the key and its replica never acknowledges. The write is visible locally, but it could still be lost.
     @Test func writeWithTooFewAcknowledgementsIsIndeterminate() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(100) }) { peers in
-            try await ScriptedPeer.join(peers[0], weight: 1) { holder, _ in
+            try await ScriptedPeer.join(peers[0], weight: 1) { replica, _ in
                 let core = peers[0].cluster
                 let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
                 let owned = (0..<100).filter { core.table.routing.owner(cache.core.hash($0.keyBytes)) == core.me }
@@ -183,7 +183,7 @@ import PeerCacheTestTraits
                 #expect(cache.core.held(hashed) != nil)
                 try await expectError(.indeterminate) { try await cache.remove(key) }
                 #expect(cache.core.held(hashed) == nil)
-                try await eventually("the replica receives both writes") { holder.count(of: .apply) == 2 }
+                try await eventually("the replica receives both writes") { replica.count(of: .apply) == 2 }
             }
         }
     }

@@ -16,15 +16,15 @@ import PeerCacheTestTraits
     private func lives(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
         var lives: [Int] = []
         for key in keys {
-            var ends: [(stamp: Stamp, expiry: Tick?)] = []
+            var expiries: [(stamp: Stamp, expiry: Tick?)] = []
             try await eventually("all replicas have key \(key)") {
-                ends = fixture.caches.compactMap { cache in
+                expiries = fixture.caches.compactMap { cache in
                     cache.core.key(key.keyBytes).withView { cache.core.heldInfo($0) }.map { ($0.stamp, $0.expiry) }
                 }
-                return ends.count == fixture.caches.count && Set(ends.map(\.stamp)).count == 1
+                return expiries.count == fixture.caches.count && Set(expiries.map(\.stamp)).count == 1
             }
-            #expect(Set(ends.map(\.expiry)).count == 1, "the replicas of key \(key) expire at different times")
-            guard let (stamp, expiry) = ends.first, let expiry else {
+            #expect(Set(expiries.map(\.expiry)).count == 1, "the replicas of key \(key) expire at different times")
+            guard let (stamp, expiry) = expiries.first, let expiry else {
                 Issue.record("key \(key) has no expiry")
                 continue
             }
@@ -64,8 +64,8 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [-0.1, 1, .nan, .infinity]) func outOfRangeJitterIsRejected(share: Double) async throws {
-        let error = #expect(throws: PeerCacheError.self) { try CacheOptions(ttlJitter: share).validate(cache: "c") }
+    @Test(arguments: [-0.1, 1, .nan, .infinity]) func outOfRangeJitterIsRejected(jitter: Double) async throws {
+        let error = #expect(throws: PeerCacheError.self) { try CacheOptions(ttlJitter: jitter).validate(cache: "c") }
         #expect(error?.code == .invalidConfiguration && error?.message.contains("ttlJitter") == true)
     }
 }

@@ -122,7 +122,7 @@ private final class Number: Sendable {
                 before[key] = try await caches[0].explain(key).owner
             }
             try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { third in
-                let thirds = try await self.caches([third])[0]
+                let thirdCache = try await self.caches([third])[0]
                 try await eventually("all agree on three members") {
                     ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
                 }
@@ -136,7 +136,7 @@ private final class Number: Sendable {
                     let hits = peers[0].snapshot().caches["near"]?.nearHits
                     _ = caches[0].peek(key)
                     #expect(peers[0].snapshot().caches["near"]?.nearHits == hits, "key \(key) was cached from its former owner")
-                    try await thirds.set(key, "new")
+                    try await thirdCache.set(key, "new")
                     try await eventually("key \(key)") { try await caches[0].get(key) == "new" }
                 }
                 #expect(moved > 50 && kept > 100, "\(moved) keys changed owner; \(kept) of the others stayed in the near cache")
@@ -308,8 +308,8 @@ private final class Number: Sendable {
             try await eventually("a value replaced after the hit is not stale") {
                 try await isStale((ClusterClock.wallMilliseconds + 5000) << 16) == false
             }
-            let figures = try #require(peer.snapshot().caches["near"])
-            #expect(figures.nearStalePPM == Double(figures.nearStale) * 1_000_000 / Double(figures.nearSamples))
+            let statistics = try #require(peer.snapshot().caches["near"])
+            #expect(statistics.nearStalePPM == Double(statistics.nearStale) * 1_000_000 / Double(statistics.nearSamples))
         }
     }
 

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
     @Test func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
         try await runAlone(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let stamp = Lock(Stamp.zero), progressWhenAsked = Lock<UInt64?>(nil)
+            let stamp = Lock(Stamp.zero), progressWhenPolled = Lock<UInt64?>(nil)
             let confirmAfterRoundBegan: ScriptedPeer.Answer = { request, connection in
                 guard request.kind == .apply else { return false }
                 stamp.withLock { $0 = request.stamp }
@@ -24,7 +24,7 @@ import PeerCacheTestTraits
             }
             let ignoreWrites: ScriptedPeer.Answer = { request, _ in
                 if request.kind == .readClock, stamp.withLock({ $0 > .zero }) {
-                    progressWhenAsked.withLock { $0 = $0 ?? peer.engine.writes.copies.copiedThrough }
+                    progressWhenPolled.withLock { $0 = $0 ?? peer.engine.writes.copies.copiedThrough }
                 }
                 return request.kind == .apply
             }
@@ -35,10 +35,10 @@ import PeerCacheTestTraits
                     }
                     let key = try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.core.hash($0.keyBytes)) })
                     try await cache.set(key, "v")
-                    try await eventually("the second replica is polled") { progressWhenAsked.withLock { $0 != nil } }
+                    try await eventually("the second replica is polled") { progressWhenPolled.withLock { $0 != nil } }
                 }
             }
-            #expect(try #require(progressWhenAsked.withLock { $0 }) < stamp.withLock { $0.clock })
+            #expect(try #require(progressWhenPolled.withLock { $0 }) < stamp.withLock { $0.clock })
         }
     }
 
@@ -52,10 +52,10 @@ import PeerCacheTestTraits
                 let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
                 try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }
                 // An unfinished write keeps the tracker from reporting progress.
-                let side = peer.engine.writes.copies.began()
+                let bufferIndex = peer.engine.writes.copies.began()
                 try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "v") }))
                 #expect(peer.engine.writes.journal.count == 2)
-                peer.engine.writes.copies.ended(side)
+                peer.engine.writes.copies.ended(bufferIndex)
                 try await eventually("the journal is empty") { peer.engine.writes.journal.count == 0 }
             }
         }

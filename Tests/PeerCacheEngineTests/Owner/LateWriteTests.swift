@@ -124,11 +124,11 @@ import PeerCacheTestTraits
     @Test func writeRequestCarriesItsStartTime() async throws {
         try await runAlone(testConfiguration { $0.identity.weight = 0 }) { peer in
             let before = peer.cluster.clock.reading(), stamps = Lock<[Stamp]>([])
-            let note: ScriptedPeer.Answer = { request, _ in
+            let recordStamp: ScriptedPeer.Answer = { request, _ in
                 if request.kind == .set || request.kind == .remove { stamps.withLock { $0.append(request.stamp) } }
                 return false
             }
-            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: note) { _, _ in
+            try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: recordStamp) { _, _ in
                 let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
                 try await cache.set(1, "v")
                 try await cache.remove(1)

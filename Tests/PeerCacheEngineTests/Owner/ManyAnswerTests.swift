@@ -107,8 +107,8 @@ import PeerCacheTestTraits
             }
             for key in stride(from: 3, to: 103, by: 10) {
                 let error = await #expect(throws: (any Error).self) { try await caches[0].getMany([key, key + 1]) }
-                let isMine = peers[0].cluster.table.routing.isOwned(caches[0].core.hash(key.keyBytes))
-                #expect(isMine ? error is Broken : (error as? PeerCacheError)?.code == .loadFailed, "\(error as Any)")
+                let isOwnedLocally = peers[0].cluster.table.routing.isOwned(caches[0].core.hash(key.keyBytes))
+                #expect(isOwnedLocally ? error is Broken : (error as? PeerCacheError)?.code == .loadFailed, "\(error as Any)")
             }
             let failed = calls.withLock { $0.filter { $0 % 10 == 3 } }
             #expect(failed.sorted() == Array(stride(from: 3, to: 103, by: 10)))

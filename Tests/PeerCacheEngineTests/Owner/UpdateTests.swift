@@ -132,18 +132,18 @@ import PeerCacheTestTraits
     /// Peers join and leave while others increment counters. An update that throws `.indeterminate` is applied at most once.
     @Test func incrementsSurviveHandoff() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = counters(peers), isOver = Lock(false)
+            let caches = counters(peers), isDone = Lock(false)
             let counting = Task {
-                var sure = 0, unsure = 0
-                while !isOver.withLock({ $0 }) {
+                var acknowledged = 0, indeterminate = 0
+                while !isDone.withLock({ $0 }) {
                     for key in 0..<100 {
                         do {
                             try await caches[key % 2].update(key) { $0 = ($0 ?? 0) + 1 }
-                            sure += 1
-                        } catch let error as PeerCacheError where error.code == .indeterminate { unsure += 1 }
+                            acknowledged += 1
+                        } catch let error as PeerCacheError where error.code == .indeterminate { indeterminate += 1 }
                     }
                 }
-                return (sure, unsure)
+                return (acknowledged, indeterminate)
             }
             for _ in 0..<2 {
                 let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
@@ -157,12 +157,12 @@ import PeerCacheTestTraits
                     peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 }
                 }
             }
-            isOver.withLock { $0 = true }
-            let (sure, unsure) = try await counting.value
+            isDone.withLock { $0 = true }
+            let (acknowledged, indeterminate) = try await counting.value
             var sum = 0
             for key in 0..<100 { sum += try await caches[0].get(key) ?? 0 }
-            #expect(sure > 100)
-            #expect(sure...sure + unsure ~= sum)
+            #expect(acknowledged > 100)
+            #expect(acknowledged...acknowledged + indeterminate ~= sum)
         }
     }
 

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
     /// Runs `body` with two replicas of a key, whose placement names a nonexistent third peer as the owner.
     private func withGhost(
         loader: (@Sendable (Int) async throws -> String?)? = nil,
-        _ body: ([Cache<Int, String>], Int, _ believe: () -> Void) async throws -> Void
+        _ body: ([Cache<Int, String>], Int, _ publishPlacement: () -> Void) async throws -> Void
     ) async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, nearFor: .zero)
@@ -27,25 +27,25 @@ import PeerCacheTestTraits
             let ids = peers.map(\.cluster.me) + [ghost]
             /// Publishes the test's placement on each peer that has another one. A slow peer can be suspected briefly, which changes the
             /// member list.
-            let believe = {
+            let publishPlacement = {
                 for peer in peers where peer.cluster.table.routing.digest != placement.digest {
                     peer.cluster.directory.follow(ids, nowNanoseconds: ClusterClock.monotonicNanoseconds)
                     peer.cluster.table.publish(Routing(placement: placement, me: peer.cluster.me, view: peer.cluster.table.routing.view))
                 }
             }
-            believe()
-            try await body(caches, key, believe)
+            publishPlacement()
+            try await body(caches, key, publishPlacement)
         }
     }
 
     /// At first the owner may be dead with no successor yet, so replicas serve reads to avoid misses. Later it is more likely to be alive.
     @Test func replicasServeReadsBrieflyAfterLosingOwner() async throws {
-        try await withGhost { caches, key, believe in
+        try await withGhost { caches, key, publishPlacement in
             for cache in caches { try await cache.expect(key, "v") }
             // Eventually neither the local replica nor the remote one serves the read.
             for cache in caches {
                 try await eventually("the replicas stop serving reads") {
-                    believe()
+                    publishPlacement()
                     return try await cache.get(key) == nil
                 }
             }
@@ -54,9 +54,9 @@ import PeerCacheTestTraits
     }
 
     @Test func valueIsLoadedOnceReplicasStopServing() async throws {
-        try await withGhost(loader: { _ in "loaded" }) { caches, key, believe in
+        try await withGhost(loader: { _ in "loaded" }) { caches, key, publishPlacement in
             try await eventually("the value is loaded") {
-                believe()
+                publishPlacement()
                 return try await caches[0].get(key) == "loaded"
             }
         }

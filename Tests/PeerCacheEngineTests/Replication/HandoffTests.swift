@@ -202,24 +202,28 @@ import PeerCacheTestTraits
             var unknown = 0
             for key in 0..<50 {
                 let bytes = key.keyBytes, core = caches[0].core, hash = core.hash(bytes)
-                let isOther = peers[1].cluster.table.routing.isOwned(hash)
+                let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
                 // Before the cache was registered, the peers held slots for two replicas.
-                try await eventually(isOther ? "the peer has the slot" : "the peer has released the slot") {
+                try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
                     switch await core.fetch(core.key(bytes), from: peers[1].cluster.me, patience: .init(.seconds(5))) {
-                    case .unknown: !isOther
-                    case .absent: isOther
+                    case .unknown: !isOwnedByOther
+                    case .absent: isOwnedByOther
                     case .held, .refused: false
                     }
                 }
-                if !isOther { unknown += 1 }
+                if !isOwnedByOther { unknown += 1 }
                 // The peer must also refuse to transfer the slot. An empty batch would be taken for the whole slot, and its keys would be
                 // lost.
-                let isPage = { () async -> Bool in
+                let canTransfer = { () async -> Bool in
                     let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].cluster.table.routing.digest
                     return await peers[0].engine.replicator.ask(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
                         != .notHeld
                 }
-                if isOther { try await eventually("the peer can transfer the slot", isPage) } else { #expect(await !isPage()) }
+                if isOwnedByOther {
+                    try await eventually("the peer can transfer the slot", canTransfer)
+                } else {
+                    #expect(await !canTransfer())
+                }
             }
             #expect(unknown > 0)
         }
@@ -250,14 +254,14 @@ import PeerCacheTestTraits
             try await fill(caches[0])
             try await eventually("both peers store all keys") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
             // Write directly to the owner's store, so that the replica misses these writes.
-            let core = peers[0].engine, typeless = caches[0].core, pulled = peers[1].cluster.counters.value(.bytesPulled)
+            let core = peers[0].engine, untyped = caches[0].core, pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
-                let bytes = key.keyBytes, hash = typeless.hash(bytes)
+                let bytes = key.keyBytes, hash = untyped.hash(bytes)
                 guard core.cluster.routing.isOwned(hash) else { continue }
                 let content: Content =
                     changed.count.isMultiple(of: 2) ? .tombstone() : .value(.init(string: "new \(key)"), ttl: nil, isFill: false)
-                _ = typeless.owner.store(KeyOwner.Write(content: content), to: typeless.key(bytes))
+                _ = untyped.owner.store(KeyOwner.Write(content: content), to: untyped.key(bytes))
                 core.replicator.missed(hash, by: peers[1].cluster.me)
                 changed.append(key)
             }

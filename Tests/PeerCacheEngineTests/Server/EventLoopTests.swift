@@ -19,11 +19,11 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let peer = peers[0]
             try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in
-                let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
+                let madeProgress = await whileTheMachinesAreBusy(peer) { done in
                     send(kind, peer, over: connection) { _ in }
                     send(.readClock, peer, over: connection) { if case .success = $0 { done() } }
                 }
-                #expect(hasGoneOn, "\(kind)")
+                #expect(madeProgress, "\(kind)")
             }
         }
     }
@@ -31,13 +31,13 @@ import PeerCacheTestTraits
     /// Event loops apply and replicate writes, so they also record the writes that a replica has missed.
     @Test func recordingMissedWriteDoesNotBlockOnStateMachines() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        let hasGoneOn = await whileTheMachinesAreBusy(peer) { done in
+        let madeProgress = await whileTheMachinesAreBusy(peer) { done in
             Thread.detachNewThread {
                 peer.engine.replicator.missed(0, by: PeerID(high: 1, low: 1))
                 done()
             }
         }
-        #expect(hasGoneOn)
+        #expect(madeProgress)
     }
 
     @Test func takeoverReportsAndReadinessDoNotWaitForTheVoters() async throws {
@@ -46,7 +46,7 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peer, weight: 0) { _, connection in
                 // A placement change does wait for the voters.
                 try await eventually("the peer is placed") { peer.cluster.table.routing.present.count == 1 }
-                let hasGoneOn = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
+                let madeProgress = await whileTheMachinesAreBusy(peer, onlyVoters: true) { done in
                     // If each of these blocked a thread of the cooperative pool, none would be left for the report.
                     for _ in 0..<200 { send(.seal, peer, over: connection) { _ in } }
                     send(.claim, peer, over: connection) { answer in
@@ -54,7 +54,7 @@ import PeerCacheTestTraits
                         if case .success(let response) = answer, response.status == .ok { done() }
                     }
                 }
-                #expect(hasGoneOn)
+                #expect(madeProgress)
             }
         }
     }

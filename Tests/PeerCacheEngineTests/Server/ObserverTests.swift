@@ -66,8 +66,8 @@ import PeerCacheTestTraits
             let caches = peers.map(cache)
             let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
             let events = Lock<[PeerEvent]>([])
-            let heard = observer.events
-            let reader = Task { for await event in heard { events.withLock { $0.append(event) } } }
+            let eventStream = observer.events
+            let reader = Task { for await event in eventStream { events.withLock { $0.append(event) } } }
             defer { reader.cancel() }
             let own = cache(observer)
             try await run(observer) {
@@ -103,16 +103,16 @@ import PeerCacheTestTraits
     @Test func observerOutlivesThePeersItIsConnectedTo() async throws {
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)
-            let mortals = try (0..<2).map { _ in
+            let temporaryPeers = try (0..<2).map { _ in
                 try CachePeer(configuration: testConfiguration(seeds: [seed]) { ($0.leaveGrace, $0.handOverTimeout) = (.zero, .zero) })
             }
             let observer = try CachePeer(configuration: testConfiguration(seeds: [seed]) { $0.role = .observer })
             let own = cache(observer)
             _ = cache(peers[0])
-            for mortal in mortals { _ = cache(mortal) }
+            for temporaryPeer in temporaryPeers { _ = cache(temporaryPeer) }
             try await run(observer) {
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    for mortal in mortals { group.addTask { try await mortal.run() } }
+                    for temporaryPeer in temporaryPeers { group.addTask { try await temporaryPeer.run() } }
                     try await eventually("three members") { observer.snapshot().memberCount == 3 }
                     // These calls open connections to all members.
                     for key in 0..<30 { _ = try? await own.set(key, "early") }
