@@ -61,5 +61,5 @@ package struct KeyProblem: Error, Sendable {
 
     package init(message: String) { self.message = message }
 
-    package static let unknownCache = KeyProblem(message: "This peer has no cache of that name.")
+    package static let unknownCache = KeyProblem(message: "This peer has no cache with that name.")
 }

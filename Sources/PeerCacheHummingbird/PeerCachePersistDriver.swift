@@ -119,7 +119,7 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     private func encode<Object: Codable & Sendable>(_ value: Object) throws -> ByteBuffer {
         do { return try ValueCodec<Object>.json.encode(value) } catch {
-            throw PeerCacheError(.encodingFailed, "a value of type \(Object.self) cannot be written as JSON", underlying: error)
+            throw PeerCacheError(.encodingFailed, "A value of type \(Object.self) cannot be encoded as JSON.", underlying: error)
         }
     }
 }

@@ -71,19 +71,19 @@ public final class RedisPort: Service, Sendable {
         try check(
             !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" }, "host", "\"\(host)\"",
             "use a name or an IP address, for example \"0.0.0.0\"")
-        try check(0...65_535 ~= port, "port", "\(port)", "use 0 (the system chooses) or 1...65535")
+        try check(0...65_535 ~= port, "port", "\(port)", "use 0 (any free port) or 1...65535")
         try check(1...1_000_000 ~= connectionsMax, "connectionsMax", "\(connectionsMax)", "use 1...1000000")
-        try check(1...1024 ~= databases.count, "databases", "a list of \(databases.count)", "name 1...1024 caches")
+        try check(1...1024 ~= databases.count, "databases", "a list of \(databases.count)", "specify 1...1024 caches")
         try check(
-            Set(databases.map(\.cache)).count == databases.count, "databases", "a list with a cache that is in it twice",
-            "name each cache once")
+            Set(databases.map(\.cache)).count == databases.count, "databases", "a list with a duplicate cache",
+            "specify each cache once")
         if let password {
             // Report only the length of the password, because error messages end up in logs.
             try check(16...512 ~= password.utf8.count, "password", "\(password.utf8.count) bytes long", "use 16...512 bytes")
         } else {
             try check(
-                Self.isLoopback(host), "password", "not set, while host \"\(host)\" is not a loopback address",
-                "use 16 or more random characters, for example of `openssl rand -hex 16`, or host \"127.0.0.1\"")
+                Self.isLoopback(host), "password", "not set, but host \"\(host)\" is not a loopback address",
+                "use 16 or more random characters, for example from `openssl rand -hex 16`, or host \"127.0.0.1\"")
         }
         (self.peer, self.host, self.port) = (peer, host, port)
         var limits = ServerLimits()
@@ -117,11 +117,13 @@ public final class RedisPort: Service, Sendable {
             defer { state.hasRun = true }
             return !state.hasRun
         }
-        guard isFirst else { throw PeerCacheError(.alreadyRunning, "RedisPort: run() was called before; make a new one to run again") }
+        guard isFirst else {
+            throw PeerCacheError(.alreadyRunning, "RedisPort: run() was already called; create a new RedisPort to run again")
+        }
         do { try await listen() } catch {
             throw PeerCacheError(
                 .addressUnavailable,
-                "RedisPort: cannot listen at \(host), port \(port); use a port that no other process has, and an address of this machine",
+                "RedisPort: cannot listen on \(host), port \(port); use a free port and a local address",
                 underlying: error)
         }
         peer.logger.info("Redis port is open", metadata: ["peercache.address": "\(address ?? "")"])

@@ -43,24 +43,24 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
 
     private func write(_ entry: TierEntry, isStored: Bool, _ when: String) async throws {
         let answers = try await store.write([entry])
-        try expect(answers == [isStored], "write(_:) must return [\(isStored)] for \(when); it gave \(answers)")
+        try expect(answers == [isStored], "write(_:) must return [\(isStored)] for \(when); it returned \(answers)")
     }
 
     private func expect(_ entry: TierEntry?, at key: [UInt8], _ when: String) async throws {
         let values = try await store.read([names.entry(key)])
-        try expect(values == [entry?.value], "read(_:) must return \(entry == nil ? "[nil]" : "what was written") \(when)")
+        try expect(values == [entry?.value], "read(_:) must return \(entry == nil ? "[nil]" : "the stored value") \(when)")
     }
 
     func connecting() async throws {
         let first = try await store.connect(), second = try await store.connect()
-        try expect(!first.isEmpty, "connect() must return a name that is not empty")
-        try expect(first == second, "connect() must return the same name while no write is lost; it gave \(first) and \(second)")
+        try expect(!first.isEmpty, "connect() must return a non-empty name")
+        try expect(first == second, "connect() must return the same name unless writes were lost; it returned \(first) and \(second)")
     }
 
     func whatIsMissing() async throws {
         try await expect(nil, at: [1], "for a key that was never written")
         let (values, answers) = (try await store.read([]), try await store.write([]))
-        try expect(values.isEmpty && answers.isEmpty, "without keys or entries the answer must be empty")
+        try expect(values.isEmpty && answers.isEmpty, "read(_:) and write(_:) must return an empty array for empty input")
     }
 
     /// Checks that keys and values can contain arbitrary bytes.
@@ -71,7 +71,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         for (key, value) in cases {
             let entry = entry(key, 1, value)
             try await write(entry, isStored: true, "a new key")
-            try await expect(entry, at: key, "for keys and values of any bytes, up to 1,294 in a key")
+            try await expect(entry, at: key, "for arbitrary binary keys and values, with keys of up to 1,294 bytes")
         }
         let long = entry([2], 1, [UInt8](repeating: 7, count: 1_000_000))
         try await write(long, isStored: true, "a value of 1 MB")
@@ -87,28 +87,28 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
             let key = [3, UInt8(place)]
             let first = entry(key, older.0, [1], origin: older.1), second = entry(key, newer.0, [2], origin: newer.1)
             try await write(second, isStored: true, "a new key")
-            try await write(first, isStored: false, "version \(first.version) where \(second.version) is held")
-            try await expect(second, at: key, "after an older write: it must not replace the newer one")
-            try await write(second, isStored: true, "the version that is held: writes are sent again")
+            try await write(first, isStored: false, "version \(first.version) when \(second.version) is stored")
+            try await expect(second, at: key, "after an older write, which must not replace the newer one")
+            try await write(second, isStored: true, "the version that is already stored, because writes are retried")
         }
         try await write(entry([4], 1, [1]), isStored: true, "a new key")
         let removal = entry([4], 2)
-        try await write(removal, isStored: true, "a removal, which is an entry like others")
+        try await write(removal, isStored: true, "a removal, which is stored like any other entry")
         try await write(entry([4], 1, [1]), isStored: false, "a write that is older than the removal")
-        try await expect(removal, at: [4], "after a removal: its entry, as it was written")
+        try await expect(removal, at: [4], "after a removal, which is the removal's own entry")
     }
 
     func batches() async throws {
         let entries = (0..<200).map { entry([5, UInt8($0)], 5, [UInt8($0)]) }
         let answers = try await store.write(entries)
-        try expect(answers == entries.map { _ in true }, "write(_:) must answer for each of 200 entries")
+        try expect(answers == entries.map { _ in true }, "write(_:) must return true for each of 200 new entries")
         let keys = [entries[7].key, names.entry([6]), entries[199].key, entries[7].key] + entries.map(\.key)
         let values = try await store.read(keys)
         try expect(
             values == [entries[7].value, nil, entries[199].value, entries[7].value] + entries.map(\.value),
-            "read(_:) must answer in the order of the keys, also when one comes twice")
+            "read(_:) must return values in the order of the keys, including duplicate keys")
         let mixed = try await store.write([entry([5, 0], 4, [9]), entry([5, 1], 6, [9]), entry([5, 2], 4, [9])])
-        try expect(mixed == [false, true, false], "write(_:) must decide for each entry by itself; it gave \(mixed)")
+        try expect(mixed == [false, true, false], "write(_:) must accept or reject each entry independently; it returned \(mixed)")
     }
 
     /// Checks that the highest version wins among concurrent writes to one key, regardless of their order.
@@ -119,7 +119,7 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
                 for time in (1...24).shuffled() { group.addTask { _ = try await store.write([entry(key, UInt64(time), [UInt8(time)])]) } }
                 try await group.waitForAll()
             }
-            let rule = "of the highest version after 24 writes at the same time: comparing and storing must be one step"
+            let rule = "with the highest version after 24 concurrent writes; the comparison and the write must be atomic"
             try await expect(entry(key, 24, [24]), at: key, rule)
         }
     }

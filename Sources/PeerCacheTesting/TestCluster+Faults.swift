@@ -66,7 +66,7 @@ extension TestCluster {
 
     private func member(_ peer: CachePeer) throws -> TestMember {
         guard let member = members.first(where: { $0.peer === peer }) else {
-            throw TestClusterError(description: "peer \(peer.id) is none of this cluster, or was stopped or killed before")
+            throw TestClusterError(description: "Peer \(peer.id) is not in this cluster, or was already stopped or killed.")
         }
         return member
     }

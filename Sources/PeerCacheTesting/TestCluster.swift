@@ -40,7 +40,7 @@ public func withTestCluster<Result: Sendable>(
     prepare: @escaping @Sendable (CachePeer) -> Void = { _ in },
     _ body: (TestCluster) async throws -> Result
 ) async throws -> Result {
-    guard 1...50 ~= count else { throw TestClusterError(description: "a cluster of \(count) peers: use 1...50") }
+    guard 1...50 ~= count else { throw TestClusterError(description: "Cannot create a cluster of \(count) peers; use 1...50.") }
     let cluster = TestCluster(configure, prepare)
     return try await withThrowingTaskGroup(of: Void.self) { group in
         defer { cluster.end() }
@@ -110,7 +110,7 @@ public final class TestCluster: Sendable {
         // Apply the partitions before the new peers start discovery, and again once their addresses are known.
         cutLinks()
         for member in added { starter.yield(member) }
-        try await wait(for: "the new peers listen") { added.allSatisfy(\.peer.hasStarted) }
+        try await wait(for: "the new peers to listen") { added.allSatisfy(\.peer.hasStarted) }
         cutLinks()
         return added
     }
@@ -162,7 +162,7 @@ public final class TestCluster: Sendable {
     /// If a cache is registered while the peers are running, they fetch its values from each other. Until they finish, reads can take tens
     /// of milliseconds longer. Call this method first if that matters.
     /// - Throws: ``TestClusterError`` after 60 s, with the reasons why each peer is not ready.
-    public func settle() async throws { try await wait(for: "the peers agree") { state.withLock(\.self).isSettled } }
+    public func settle() async throws { try await wait(for: "the peers to converge") { state.withLock(\.self).isSettled } }
 
     /// Waits for a condition. With real sockets it polls, because there is no single signal for the state of several peers.
     func wait(for what: String, _ condition: () -> Bool) async throws {
@@ -171,7 +171,7 @@ public final class TestCluster: Sendable {
             for member in members { if let failure = member.failure { throw failure } }
             guard ClusterClock.monotonicNanoseconds < deadline else {
                 let states = members.map { "\($0.peer.address ?? $0.peer.id): \($0.peer.readiness.reasons)" }
-                throw TestClusterError(description: "not within 60 s: \(what). \(states.joined(separator: "; "))")
+                throw TestClusterError(description: "Timed out after 60 s waiting for \(what). \(states.joined(separator: "; "))")
             }
             if let runtime = CurrentRuntime.simulated {
                 try await runtime.waitForProgress()

@@ -52,10 +52,10 @@ private struct Greeting: Service {
         try? await cancelWhenGracefulShutdown {
             while !isOpen { try await Task.sleep(for: .milliseconds(20)) }
             node.logger.info(
-                "the node listens",
+                "Node is listening",
                 metadata: [
-                    "peers": "\(peer.address ?? "nowhere, as a proxy")", "redis": "\(node.redis.address ?? "")",
-                    "admin": "\(peer.adminAddress.map { "http://\($0)/" } ?? "nowhere")",
+                    "peers": "\(peer.address ?? "none (proxy)")", "redis": "\(node.redis.address ?? "")",
+                    "admin": "\(peer.adminAddress.map { "http://\($0)/" } ?? "disabled")",
                 ])
             let clock = ContinuousClock()
             var told = clock.now
@@ -64,12 +64,15 @@ private struct Greeting: Service {
                 guard clock.now - told > Self.patience else { continue }
                 told = clock.now
                 let reasons = OptionNames.replacingProperties(in: peer.readiness.reasons.joined(separator: "; "))
-                node.logger.warning("the node is not ready", metadata: ["reasons": "\(reasons)"])
+                node.logger.warning("Node is not ready yet", metadata: ["reasons": "\(reasons)"])
             }
             let snapshot = peer.snapshot(), others = snapshot.members.filter { $0.id != snapshot.id && $0.status == "alive" }
             node.logger.info(
-                "the node is ready",
-                metadata: ["found": "\(others.isEmpty ? "nobody: it is alone" : others.map(\.address).joined(separator: ", "))"])
+                "Startup complete; the node is ready",
+                metadata: [
+                    "found":
+                        "\(others.isEmpty ? "no other peers; running as a single node" : others.map(\.address).joined(separator: ", "))"
+                ])
         }
         try? await gracefulShutdown()
     }

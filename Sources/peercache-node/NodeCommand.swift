@@ -15,109 +15,109 @@ import Foundation
 struct NodeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "peercache-node",
-        abstract: "A member of a PeerCache cluster that runs by itself, for programs in every language.",
+        abstract: "Runs a standalone PeerCache node that programs in any language can use through a Redis client.",
         discussion: """
-            Every option can be given as an environment variable instead, for example PEERCACHE_SECRET_FILE for --secret-file; the option \
-            wins. SIGTERM and Ctrl-C stop the node when the others have taken over what it holds.
+            Every option can also be set as an environment variable, for example PEERCACHE_SECRET_FILE for --secret-file. Options take \
+            precedence. On SIGTERM or Ctrl-C, the node hands off its data to other peers and then exits.
             """,
         version: NodeVersion.description)
 
-    @Option(help: .init("Where other peers reach this node. Default: 127.0.0.1:7600.", valueName: "host:port"))
+    @Option(help: .init("The address to listen on for other peers. Default: 127.0.0.1:7600.", valueName: "host:port"))
     var bind: [String] = []
 
-    @Option(help: .init("The address that other peers dial, where it is not the one of --bind.", valueName: "host:port"))
+    @Option(help: .init("The address that other peers connect to, if it differs from --bind.", valueName: "host:port"))
     var advertise: [String] = []
 
-    @Option(help: .init("Addresses to ask for the cluster, with commas between them. May name this node, too.", valueName: "host:port,…"))
+    @Option(help: .init("Comma-separated seed addresses for joining the cluster. May include this node.", valueName: "host:port,…"))
     var peers: [String] = []
 
-    @Option(help: .init("A name with the addresses of all peers, or of an SRV record.", valueName: "name:port"))
+    @Option(help: .init("A DNS name that resolves to all peers, or the name of an SRV record.", valueName: "name:port"))
     var dns: [String] = []
 
-    @Option(help: .init("The secret that all peers share. Needed unless all run on this machine.", valueName: "file"))
+    @Option(help: .init("The cluster's shared secret. Required unless all peers run on this machine.", valueName: "file"))
     var secretFile: [String] = []
 
-    @Option(help: .init("A second secret that other peers may use during a rotation. Needs --hash-key-file.", valueName: "file"))
+    @Option(help: .init("A second secret that other peers may use during a rotation. Requires --hash-key-file.", valueName: "file"))
     var acceptedSecretFile: [String] = []
 
     @Option(
-        help: .init("The cluster's first secret, which decides where keys live. Keep it from the first rotation on.", valueName: "file"))
+        help: .init("The cluster's original secret, which determines key placement. Always set it once you rotate.", valueName: "file"))
     var hashKeyFile: [String] = []
 
     @Option(
-        help: .init("In place of the secret: this node's certificate in PEM format, which is read anew when it changes.", valueName: "file")
+        help: .init("This node's PEM certificate, used instead of the secret. It is reloaded when it changes.", valueName: "file")
     )
     var tlsCertificate: [String] = []
 
-    @Option(help: .init("Its private key.", valueName: "file"))
+    @Option(help: .init("The certificate's private key.", valueName: "file"))
     var tlsKey: [String] = []
 
-    @Option(help: .init("The root certificates that those of peers go back to.", valueName: "file"))
+    @Option(help: .init("The root certificates used to verify other peers.", valueName: "file"))
     var tlsRoots: [String] = []
 
-    @Option(help: .init("The DNS names that certificates of peers may have; *.NAME stands for one label more.", valueName: "name,…"))
+    @Option(help: .init("The DNS names allowed in peer certificates. In *.NAME, the * matches one label.", valueName: "name,…"))
     var tlsNames: [String] = []
 
     @Option(help: .init("The cluster's name. Default: peercache.", valueName: "name"))
     var cluster: [String] = []
 
-    @Option(help: .init("'peer' keeps a share of the keys, 'proxy' nothing: it only knows who does. Default: peer.", valueName: "role"))
+    @Option(help: .init("A 'peer' stores a share of the keys; a 'proxy' only forwards requests. Default: peer.", valueName: "role"))
     var role: [String] = []
 
-    @Option(help: .init("What this node may hold, for example 128MB, 256Mi or 0.5GB. Default: 64MB.", valueName: "amount"))
+    @Option(help: .init("The cache's memory limit, for example 128MB, 256Mi or 0.5GB. Default: 64MB.", valueName: "amount"))
     var memory: [String] = []
 
     @Option(
-        help: .init("The longest value, at most 64MB and an eighth of the store. The same on all peers. Default: 8MB.", valueName: "size"))
+        help: .init("The maximum value size, up to 64MB and 1/8 of the store. Must match on all peers. Default: 8MB.", valueName: "size"))
     var valueMax: [String] = []
 
-    @Option(help: .init("Copies of a key are in different zones where that is possible.", valueName: "name"))
+    @Option(help: .init("This node's zone. Replicas of a key are placed in different zones if possible.", valueName: "name"))
     var zone: [String] = []
 
-    @Option(help: .init("The name by which other regions know this one.", valueName: "name"))
+    @Option(help: .init("This node's region, as named by the other regions.", valueName: "name"))
     var region: [String] = []
 
     @Option(
         help: .init(
-            "Other regions, each a cluster of its own, which drop what is written here: us=cache.us.example.com:7600.",
+            "Clusters in other regions that invalidate keys written here, for example us=cache.us.example.com:7600.",
             valueName: "name=host:port,…")
     )
     var otherRegion: [String] = []
 
-    @Option(help: .init("A name for people, for example the host's.", valueName: "name"))
+    @Option(help: .init("A display name, for example the host name.", valueName: "name"))
     var name: [String] = []
 
-    @Option(help: .init("Where clients of Redis connect, for example 127.0.0.1:6379. Needed.", valueName: "host:port"))
+    @Option(help: .init("The address for Redis clients, for example 127.0.0.1:6379. Required.", valueName: "host:port"))
     var redis: [String] = []
 
-    @Option(help: .init("What clients of Redis must send. Needed where other machines reach the port.", valueName: "file"))
+    @Option(help: .init("The password for Redis clients. Required unless --redis is a loopback address.", valueName: "file"))
     var redisPasswordFile: [String] = []
 
-    @Option(help: .init("The caches that are the databases 0, 1 and so on, or their number. Default: 16.", valueName: "cache,…"))
+    @Option(help: .init("The cache names for databases 0, 1 and so on, or the number of databases. Default: 16.", valueName: "cache,…"))
     var databases: [String] = []
 
-    @Option(help: .init("Peers that hold each value of the databases, 1 to 7. Default: 2.", valueName: "count"))
+    @Option(help: .init("The number of replicas of each value, including the owner: 1 to 7. Default: 2.", valueName: "count"))
     var copies: [String] = []
 
     @Option(
         help: .init(
-            "How long values live that clients set without an end, for example 10m or 1h30m. Default: until evicted.", valueName: "time"))
+            "The TTL of values that clients set without an expiry, for example 10m or 1h30m. Default: until evicted.", valueName: "time"))
     var ttl: [String] = []
 
-    @Option(help: .init("A Redis that keeps the values when all nodes restart, as redis://user:password@host:6379/0.", valueName: "url"))
+    @Option(help: .init("A Redis server that keeps values across full restarts: redis://user:password@host:6379/0.", valueName: "url"))
     var tier: [String] = []
 
-    @Option(help: .init("Where the admin page, metrics and probes are. Default: nowhere.", valueName: "host:port"))
+    @Option(help: .init("The address of the admin page, metrics and probes. Default: disabled.", valueName: "host:port"))
     var admin: [String] = []
 
-    @Option(help: .init("What the admin page asks for. Needed where other machines reach it.", valueName: "file"))
+    @Option(help: .init("The token for the admin page. Required unless --admin is a loopback address.", valueName: "file"))
     var adminTokenFile: [String] = []
 
     @Flag(help: "Keep the databases' keys off the admin page and out of logs, for example if they are session IDs.")
     var hideKeys = false
 
     @Option(
-        help: .init("As in the programs that use strict caches: more than half of the peers that are started first.", valueName: "count"))
+        help: .init("A majority of the initial peers. Must match the applications that use strict caches.", valueName: "count"))
     var minimumPeers: [String] = []
 
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))
@@ -179,7 +179,7 @@ import Foundation
 /// A stub that prints build instructions, because the node's dependencies are only available with the `Node` trait.
 @main enum NodeCommand {
     static func main() {
-        let advice = "peercache-node was built without the package's trait Node: swift run -c release --traits Node peercache-node\n"
+        let advice = "peercache-node was built without the Node trait. Use: swift run -c release --traits Node peercache-node\n"
         FileHandle.standardError.write(Data(advice.utf8))
         exit(64)
     }

@@ -8,41 +8,43 @@ extension AdminPage {
     func peer(id: String) -> (title: String, HTML)? {
         guard let member = status.members.first(where: { $0.id == id }) else { return nil }
         var facts: [(String, HTML)] = [
-            ("State", "\(member.status == .alive ? "a member" : member.note)"), ("Address", "<code>\(member.address)</code>"),
-            ("Id", "<code>\(member.id)</code>"),
+            ("State", "\(member.status == .alive ? "alive" : member.note)"), ("Address", "<code>\(member.address)</code>"),
+            ("ID", "<code>\(member.id)</code>"),
         ]
         if !member.zone.isEmpty { facts.append(("Zone", .name(member.zone))) }
         if let seconds = member.seconds { facts.append(("Started", "\(Figures.span(seconds: seconds)) ago")) }
-        facts.append(("Answers for", "\(Figures.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
+        facts.append(("Owns", "\(Figures.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
         guard let told = member.told else {
-            return (member.title, "\(section(.name(member.title), facts))<section><p class=\"soft\">It does not answer.</p></section>")
+            return (
+                member.title, "\(section(.name(member.title), facts))<section><p class=\"soft\">This peer is not responding.</p></section>"
+            )
         }
         let moving = [
-            ("to be fetched", told.unsettled), ("kept for their new owner", told.owed), ("with a copy that missed a write", told.dirty),
-            ("without its vote", told.silent),
+            ("waiting to be fetched", told.unsettled), ("awaiting handoff", told.owed), ("with an out-of-sync replica", told.dirty),
+            ("for which this peer is not voting", told.silent),
         ]
         .filter { $0.1 > 0 }.map { "\(Figures.count($0.1)) slots \($0.0)" }
         let work: [(String, HTML)?] = [
             ("Ready", told.reasons.isEmpty ? "yes" : "no: \(told.reasons.joined(separator: "; "))"),
-            ("On the move", "\(moving.isEmpty ? "nothing" : moving.joined(separator: ", "))"),
+            ("Rebalancing", "\(moving.isEmpty ? "no" : moving.joined(separator: ", "))"),
             ("Store", "\(Figures.bytes(told.storeBytes)) of \(Figures.bytes(told.storeLimit)), \(Figures.count(told.entries)) entries"),
             ("Evictions", "\(Figures.perSecond(told.evictions, told.window))"),
-            ("Near copies", "\(Figures.count(told.nearEntries))"),
+            ("Near-cache entries", "\(Figures.count(told.nearEntries))"),
             ("Connections", "\(told.connections)\(encryption(told))"),
             told.redisClients.map {
                 ("Redis clients", "\($0.clients) of \($0.clientsMax), \(Figures.count($0.commandsPerSecond)) commands/s")
             },
-            told.caches.contains { $0.hasLoader != false } ? ("Loaders", "\(told.loadersRunning) at work") : nil,
+            told.caches.contains { $0.hasLoader != false } ? ("Loaders", "\(told.loadersRunning) running") : nil,
             (
                 "Event loops",
-                "\(told.loopDelay.map { "99 of 100 tasks wait less than " + Figures.duration(nanoseconds: $0 * 1_000_000) } ?? "–")"
+                "\(told.loopDelay.map { "p99 delay below " + Figures.duration(nanoseconds: $0 * 1_000_000) } ?? "–")"
             ),
             ("Process", "\(process(told))"),
-            ("Member list", "<code>\(told.digest)</code> for \(Figures.span(seconds: told.digestSeconds))"),
+            ("Member list", "<code>\(told.digest)</code>, unchanged for \(Figures.span(seconds: told.digestSeconds))"),
         ]
         let regions: [(String, HTML)] = (told.regions ?? []).map { region in
-            let state = region.isReached ? "told of all writes" : "cannot be told"
-            let behind = "writes wait for \(Figures.span(seconds: Int(region.behindMilliseconds / 1_000)))"
+            let state = region.isReached ? "up to date" : "unreachable"
+            let behind = "invalidations delayed by \(Figures.span(seconds: Int(region.behindMilliseconds / 1_000)))"
             return (
                 "Region \(region.name)",
                 .name(region.behindMilliseconds < 1_000 ? state : region.isReached ? behind : "\(state), \(behind)")
@@ -53,8 +55,8 @@ extension AdminPage {
         return (
             member.title,
             """
-            <div class="columns">\(section(.name(member.title), facts))\(section("At work", work.compactMap { $0 } + regions))</div>\(own.cachesTable)\
-            \(Self.hotKeys(told.hotKeys, "Keys that its process reads most"))
+            <div class="columns">\(section(.name(member.title), facts))\(section("Status", work.compactMap { $0 } + regions))</div>\(own.cachesTable)\
+            \(Self.hotKeys(told.hotKeys, "Most read keys on this peer"))
             """
         )
     }
@@ -99,7 +101,7 @@ extension AdminPage {
         let keys = status.hotKeys.filter { $0.cache == name }.prefix(20)
         let loads: HTML =
             "<dt>Loads</dt><dd>\(Figures.count(cache.loads))/s, \(Figures.percent(cache.loadErrors, of: cache.loads)) of them failed</dd>"
-        let readTimes = distribution("Reads past near copies", cache.reads, .calls)
+        let readTimes = distribution("Reads that miss the near cache", cache.reads, .calls)
         return (
             name,
             """
@@ -107,9 +109,9 @@ extension AdminPage {
             <dl><dt>Reads</dt><dd>\(Figures.count(cache.readCount))/s, \(Figures.percent(cache.hits, of: cache.readCount)) hits</dd>
             \(cache.hasLoader ? loads : .none)<dt>Writes</dt><dd>\(Figures.count(cache.writes))/s</dd>
             <dt>Evictions</dt><dd>\(Figures.count(cache.evictions))/s</dd>
-            <dt>Holds</dt><dd>\(Figures.count(cache.entries)) entries, \(Figures.bytes(cache.bytes)), copies included</dd></dl></section>
+            <dt>Size</dt><dd>\(Figures.count(cache.entries)) entries, \(Figures.bytes(cache.bytes)), including replicas</dd></dl></section>
             \(cache.hasLoader ? "<div class=\"columns\">\(readTimes)\(distribution("Loader calls", cache.loaders, .loads))</div>" : readTimes)
-            <section><h2>By peer</h2><div class="scroll"><table><thead><tr><th>Peer</th><th>Reads</th><th>From a copy</th>
+            <section><h2>By peer</h2><div class="scroll"><table><thead><tr><th>Peer</th><th>Reads</th><th>Served from cache</th>
             \(cache.hasLoader ? "<th>Loads</th>" : HTML.none)<th>Evictions</th><th>p99</th>
             <th>Entries</th><th>Size</th></tr></thead><tbody>\(rows.sorted { $0.0 > $1.0 }.map { $0.1 })</tbody></table></div></section>
             \(Self.hotKeys(Array(keys), "Most read keys"))

@@ -48,12 +48,12 @@ extension AdminPage {
             switch answer {
             case nil: .none
             case .success(let found): explanation(found, typed)
-            case .failure(let problem): .finding(.wrong("No answer", "", toDo: problem.message))
+            case .failure(let problem): .finding(.wrong("Lookup failed", "", toDo: problem.message))
             }
         return """
-            <section><h2>Find a key <small>who answers for it, and how fresh it is; its value is not shown, and nothing is loaded</small></h2>
+            <section><h2>Find a key <small>shows its owner and age, but not its value; no loader runs</small></h2>
             <form method="post" action="/key"><label>Cache<select name="cache" required>\(options)</select></label>
-            <label>Key is a<select name="form">\(forms)</select></label>
+            <label>Key type<select name="form">\(forms)</select></label>
             <label>Key<input name="key" value="\(typed.key)" required autofocus autocomplete="off" spellcheck="false" maxlength="1024"></label>
             <button>Find</button></form></section>\(result)
             """
@@ -69,19 +69,19 @@ extension AdminPage {
         }
         let answered: HTML =
             found.answeredBy == found.owner
-            ? .none : found.answeredBy.map { "; the owner does not answer, this says \(peer($0))" } ?? "; nobody answers"
+            ? .none : found.answeredBy.map { "; the owner is not responding, so \(peer($0)) answered" } ?? "; no replica responded"
         var facts: [(String, HTML)] = [
-            ("Value", found.isHeld ? "held\(answered)" : "not held\(answered)"),
-            ("Owner", found.owner.map(peer) ?? "nobody: no peer holds slots"),
-            ("Copies", found.replicas.count > 1 ? joined(found.replicas.dropFirst()) : "none"),
+            ("Value", found.isHeld ? "cached\(answered)" : "not cached\(answered)"),
+            ("Owner", found.owner.map(peer) ?? "none, because no peer owns any slots"),
+            ("Other replicas", found.replicas.count > 1 ? joined(found.replicas.dropFirst()) : "none"),
         ]
-        if let event = found.lastEvent { facts.append((found.isHeld ? "Written" : "Why not", words(event, peer))) }
+        if let event = found.lastEvent { facts.append((found.isHeld ? "Written" : "Miss reason", words(event, peer))) }
         if found.isHeld {
             facts.append(("Expires", "\(found.ttlLeftMilliseconds.map { "in " + Figures.span(seconds: Int($0 / 1000)) } ?? "never")"))
             facts.append(("Stamp", "<code>\(found.stamp ?? "")</code>"))
         }
-        facts.append(("Near copy", found.hasNearCopy ? "in this process" : "none in this process"))
-        if let last = found.lastRead { facts.append(("Last read here", "answered by \(last.words)")) }
+        facts.append(("Near-cache entry", found.hasNearCopy ? "in this process" : "none in this process"))
+        if let last = found.lastRead { facts.append(("Last read here", "\(last.words)")) }
         facts.append(("Slot", "\(found.slot) of \(Slot.count)"))
         return """
             <section><h2><code>\(HTML.name(typed.key.isEmpty ? "The key" : typed.key))</code> <small>in \(HTML.name(typed.cache))</small></h2>
@@ -95,31 +95,31 @@ extension AdminPage {
         let what: HTML =
             switch event.loss {
             case nil: .none
-            case .neverHeld?: "never held, as far as the owner remembers"
-            case .expired?: "its time to live was over"
-            case .evicted?: "it gave way to others, as the memory was full"
+            case .neverHeld?: "the owner has no record of it"
+            case .expired?: "it expired"
+            case .evicted?: "it was evicted because memory was full"
             case .removed?: "it was removed"
-            case .removedByTag?: "one of its tags was removed"
+            case .removedByTag?: "it was removed by tag"
             case .undecodable?: "it could not be decoded"
-            case .ownerLost?: "the peers that held it have died"
+            case .ownerLost?: "all of its replicas died"
             }
         let when: HTML =
             event.millisecondsAgo.map {
                 "\(event.loss == nil ? "" : ", ")\(Figures.duration(nanoseconds: Double(max(0, $0)) * 1_000_000)) ago"
             } ?? .none
-        return what + when + (event.peer.map { " through \(peer($0))" } ?? .none)
+        return what + when + (event.peer.map { " via \(peer($0))" } ?? .none)
     }
 }
 
 extension KeyReport.Source {
     fileprivate var words: String {
         switch self {
-        case .near: "a near copy"
-        case .own: "this peer's store"
-        case .peer: "the owner"
-        case .fallback: "another holder, as the owner did not answer"
-        case .loaded: "the loader"
-        case .absent: "nobody: it had no value"
+        case .near: "served from the near cache"
+        case .own: "served from the local store"
+        case .peer: "served by the owner"
+        case .fallback: "served by another replica because the owner did not respond"
+        case .loaded: "served by the loader"
+        case .absent: "no value was found"
         }
     }
 }

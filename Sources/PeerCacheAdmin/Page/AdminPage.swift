@@ -24,7 +24,7 @@ struct AdminPage: Sendable {
             "<a href=\"\(path)\"\(path == current ? " aria-current=\"page\"" : HTML.none)>\(text)</a>"
         }
         let me = status.members.first { $0.id == status.me }
-        let seen: HTML = "as \(me.map { HTML.name($0.title) } ?? "an observer") sees it at \(now) UTC"
+        let seen: HTML = "as seen by \(me.map { HTML.name($0.title) } ?? "an observer") at \(now) UTC"
         return """
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width,initial-scale=1">\(refresh)
@@ -34,7 +34,7 @@ struct AdminPage: Sendable {
             <body><header><h1><a href="/">\(HTML.name(status.cluster))</a></h1><small>\(seen)</small>
             <nav>\(link("/", "Overview"))\(link("/key", "Find a key"))\(link("/metrics", "Metrics"))</nav></header>
             <main>\(main)</main>
-            <footer>Rates, shares and durations are of the last minute. \(refreshes ? "This page loads itself anew every \(Self.refreshSeconds) seconds." : "")</footer>
+            <footer>Rates, ratios and latencies cover the last minute. \(refreshes ? "This page refreshes every \(Self.refreshSeconds) seconds." : "")</footer>
             </body></html>
 
             """
@@ -67,13 +67,13 @@ struct AdminPage: Sendable {
             <div class="tile"><span class="label">Hit ratio</span>
             <span class="value">\(Figures.percent(all.hits, of: all.readCount))</span>
             <span class="note">\(misses)</span>\(HTML.sources(all))</div>
-            <div class="tile"><span class="label">Read time, p99</span>
+            <div class="tile"><span class="label">Read latency, p99</span>
             <span class="value">\(Figures.duration(nanoseconds: all.reads.quantile(0.99, .calls)))</span>
-            <span class="note">without near hits; median \(Figures.duration(nanoseconds: all.reads.quantile(0.5, .calls)))</span>
+            <span class="note">excluding near hits; median \(Figures.duration(nanoseconds: all.reads.quantile(0.5, .calls)))</span>
             \(loadTime)</div>
             <div class="tile"><span class="label">Fullest store</span>
             <span class="value">\(fullest.map { Figures.percent($0.fill, of: 1) } ?? "–")</span>
-            <span class="note">\(Figures.count(all.entries)) entries, \(Figures.bytes(used)) in all</span>
+            <span class="note">\(Figures.count(all.entries)) entries, \(Figures.bytes(used)) in total</span>
             <span class="note">\(evictions > 0 ? "\(Figures.count(evictions)) evictions/s" : "no evictions")</span>\(outlook)\(HTML.bar(fullest?.fill ?? 0))</div>
             </div>
             """
@@ -84,7 +84,7 @@ struct AdminPage: Sendable {
         guard let ratios = status.hitRatios else { return .none }
         func share(_ ratio: Double) -> String { Figures.percent(ratio, of: 1) }
         return
-            "<span class=\"note\">Hits with half the memory: \(share(ratios.half)), now: \(share(ratios.now)), double: \(share(ratios.double))</span>"
+            "<span class=\"note\">Hit ratio with half the memory: \(share(ratios.half)), now: \(share(ratios.now)), double: \(share(ratios.double))</span>"
     }
 
     // MARK: Peers
@@ -97,7 +97,7 @@ struct AdminPage: Sendable {
         let left = status.members.count { $0.status == .left }
         let note = left > 0 ? "\(left) left in the last ten minutes" : ""
         return """
-            <section><h2>Peers <small>\(status.present.count)\(note.isEmpty ? "" : ", " + note) · the bar is how full the store is</small></h2>
+            <section><h2>Peers <small>\(status.present.count)\(note.isEmpty ? "" : ", " + note) · bars show store usage</small></h2>
             <div class="peers\(shown.count > 12 ? " many" : "")">\(shown.map { peer($0) })</div></section>
             """
     }
@@ -129,7 +129,7 @@ struct AdminPage: Sendable {
     var cachesTable: HTML {
         guard !caches.isEmpty else {
             return """
-                <section><h2>Caches</h2><p class="soft">None yet: they appear when the application registers them with \
+                <section><h2>Caches</h2><p class="soft">None yet. Caches appear when the application registers them with \
                 <code>peer.cache(…)</code>.</p></section>
                 """
         }
@@ -147,8 +147,8 @@ struct AdminPage: Sendable {
             <th class="wide">Writes</th><th>Evictions</th><th class="wide">p50</th><th>p99</th>
             \(showsLoads ? "<th class=\"wide\">Loader p99</th>" : HTML.none)<th class="wide">Entries</th><th>Size</th></tr></thead>
             <tbody>\(caches.map { row($0, showsLoads: showsLoads) })</tbody></table></div>
-            <p class="legend">Answered by \(HTML.key("near", "a near copy")) \(HTML.key("own", "the own store")) \
-            \(HTML.key("peer-hit", "another peer")) \(HTML.key("miss", showsLoads ? "a load, or without a value" : "a miss"))</p>
+            <p class="legend">Read source: \(HTML.key("near", "near cache")) \(HTML.key("own", "local store")) \
+            \(HTML.key("peer-hit", "another peer")) \(HTML.key("miss", showsLoads ? "load or miss" : "miss"))</p>
             """
     }
 
@@ -188,8 +188,8 @@ struct AdminPage: Sendable {
             """
         }
         return """
-            <section><h2>\(title) <small>of a sample, near hits included</small></h2><div class="scroll"><table><thead><tr><th>Key</th>
-            <th class="left">Cache</th><th>Of all reads</th><th>Reads</th></tr></thead><tbody>\(rows)</tbody></table></div></section>
+            <section><h2>\(title) <small>sampled, including near hits</small></h2><div class="scroll"><table><thead><tr><th>Key</th>
+            <th class="left">Cache</th><th>Share of reads</th><th>Reads</th></tr></thead><tbody>\(rows)</tbody></table></div></section>
             """
     }
 
@@ -215,14 +215,14 @@ extension ClusterStatus.Member {
     var note: String {
         switch status {
         case .dead: return "\(cause.map { "\($0)" } ?? "dead") \(Figures.span(seconds: goneSeconds ?? 0)) ago"
-        case .suspect: return "does not answer"
+        case .suspect: return "not responding"
         case .leaving: return "leaving"
         case .left: return "left"
         case .alive: break
         }
-        guard let told else { return "tells nothing" }
-        if (told.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return "answers late" }
-        if told.unsettled > 0 { return "fetches \(Figures.count(told.unsettled)) slots" }
+        guard let told else { return "no status" }
+        if (told.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return "slow to respond" }
+        if told.unsettled > 0 { return "fetching \(Figures.count(told.unsettled)) slots" }
         if !told.reasons.isEmpty { return "not ready" }
         return zone.isEmpty ? "up \(Figures.span(seconds: seconds ?? told.seconds))" : zone
     }

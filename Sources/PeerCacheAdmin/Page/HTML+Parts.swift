@@ -35,7 +35,7 @@ extension HTML {
         }
         let line = points.joined(separator: " L")
         return """
-            <svg class="trend" viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label="Over the last minutes">\
+            <svg class="trend" viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label="Recent trend">\
             <path class="area" d="M0,100 L\(line) L100,100 Z"/><path class="stroke" d="M\(line)"/></svg>
             """
     }

@@ -18,7 +18,7 @@ struct AdminGate: Sendable {
             // Prevent DNS rebinding. A web page can resolve its own domain to 127.0.0.1, but the browser then sends that domain as `Host`.
             if let host = request.headers.first(name: "Host"), Self.isOfThisMachine(host) { return nil }
             return .text(
-                .misdirectedRequest, "Use http://127.0.0.1 or http://localhost: without an admin token no other name is answered.")
+                .misdirectedRequest, "Other host names require an admin token. Use http://127.0.0.1 or http://localhost.")
         }
         // `Host` needs no check here, because a browser sends the token only to the host for which it was entered.
         if Self.tokens(in: request.headers).contains(where: { Self.isEqual($0, token) }) { return nil }

@@ -99,7 +99,7 @@ package final class AdminServer: Sendable {
     fileprivate func answer(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.answering.insert(ObjectIdentifier(channel)) }
         let started = tasks.start { [respond] in send(await respond(request)) }
-        if started == nil { send(.text(.serviceUnavailable, "Too many requests wait for their answers.")) }
+        if started == nil { send(.text(.serviceUnavailable, "Too many requests are in progress.")) }
     }
 
     /// Records that the entire response has been written to the socket.
@@ -187,7 +187,7 @@ private final class AdminHandler: ChannelInboundHandler {
         let isTooLong = error is RequestTooLong
         let response = AdminResponse.text(
             isTooLong ? .payloadTooLarge : .badRequest,
-            isTooLong ? "Requests have at most \(AdminServer.requestBytesMax) bytes." : "This is no HTTP request.")
+            isTooLong ? "The request exceeds \(AdminServer.requestBytesMax) bytes." : "Malformed HTTP request.")
         write(response, isHead: false, context)
     }
 

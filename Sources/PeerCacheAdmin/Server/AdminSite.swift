@@ -29,7 +29,7 @@ struct AdminSite: Sendable {
     private func page(_ request: AdminRequest) async -> AdminResponse {
         let parts = request.path.split(separator: "/", omittingEmptySubsequences: true).map(String.init)
         let isKnown = parts.isEmpty || parts == ["key"] || (parts.count == 2 && ["peers", "caches"].contains(parts[0]))
-        guard isKnown else { return .text(.notFound, "There are /, /key, /metrics, /healthz and /readyz.") }
+        guard isKnown else { return .text(.notFound, "Not found. The available paths are /, /key, /metrics, /healthz and /readyz.") }
         let status = await source.clusterStatus()
         let page = AdminPage(status, now: Self.time)
         switch parts.first {
@@ -39,7 +39,8 @@ struct AdminSite: Sendable {
             let found = parts[0] == "peers" ? page.peer(id: parts[1]) : AdminRequest.decoded(parts[1].utf8).flatMap(page.cache)
             guard let (title, main) = found else {
                 return respond(
-                    page, "Gone", request.path, "<section><h2>Gone</h2><p>There is none now. <a href=\"/\">Back to all</a></p></section>",
+                    page, "Not found", request.path,
+                    "<section><h2>Not found</h2><p>No such peer or cache. <a href=\"/\">Back to the overview</a></p></section>",
                     status: .notFound)
             }
             return respond(page, title, request.path, main)
@@ -62,10 +63,10 @@ struct AdminSite: Sendable {
     private func explain(_ typed: TypedKey) async -> Result<KeyReport, KeyProblem> {
         guard source.cacheNames.contains(typed.cache) else { return .failure(.unknownCache) }
         guard let bytes = typed.bytes else {
-            return .failure(KeyProblem(message: "That is no key of the form \"\(typed.form.rawValue)\"."))
+            return .failure(KeyProblem(message: "The key is not valid for the type \"\(typed.form.rawValue)\"."))
         }
         guard bytes.count <= WireLimits.keyBytesMax else {
-            return .failure(KeyProblem(message: "Keys have at most \(WireLimits.keyBytesMax) bytes."))
+            return .failure(KeyProblem(message: "The key exceeds \(WireLimits.keyBytesMax) bytes."))
         }
         do { return .success(try await source.report(key: bytes, in: typed.cache)) } catch { return .failure(error) }
     }

@@ -57,21 +57,22 @@ extension ClusterStatus {
             let (now, double) = (Figures.percent(ratios.now, of: 1), Figures.percent(ratios.double, of: 1))
             found.append(
                 .advice(
-                    .moreMemory, "More memory would help", "\(now) of the reads hit. With double the memory it would be \(double).",
-                    toDo: "Raise \(memorySetting)."))
+                    .moreMemory, "More memory would help", "The hit ratio is \(now). With twice the memory it would be \(double).",
+                    toDo: "Increase \(memorySetting)."))
         }
         let zones = Set(present.map(\.zone))
         if present.count > 1, zones.count == 1, let zone = zones.first, !zone.isEmpty, caches.contains(where: { $0.copies > 1 }) {
             found.append(
                 .advice(
-                    .oneZone, "All copies are in zone \(zone)", "If it fails, everything that is held is lost.",
-                    toDo: "Start peers in another zone, too, and set their `identity.zone`."))
+                    .oneZone, "All replicas are in zone \(zone)", "If that zone fails, all cached data is lost.",
+                    toDo: "Add peers in another zone, and set their `identity.zone`."))
         }
         if told.contains(where: { $0.settings?.hasShortSecret == true }) {
             found.append(
                 .advice(
-                    .shortSecret, "The shared secret is short", "Whoever records a connection can find it by trying, unless it is random.",
-                    toDo: "Change it to 32 random bytes, for example of `openssl rand -hex 32`."))
+                    .shortSecret, "The shared secret is short",
+                    "Unless it is random, an attacker who records a connection can find it by brute force.",
+                    toDo: "Change it to 32 random bytes, for example from `openssl rand -hex 32`."))
         }
         return found.filter { finding in finding.advice.map { !silenced.contains($0) } ?? true }
     }
@@ -86,8 +87,8 @@ extension ClusterStatus {
                 found.append(
                     .advice(
                         .uselessCache, "\(cache.name) costs more than it saves",
-                        "A read takes \(one) on average, and its loader alone \(other). \(Figures.percent(cache.hits, of: cache.readCount)) of the reads hit.",
-                        toDo: "Give its values a longer `ttl`, or do without this cache."))
+                        "A read takes \(one) on average, but the loader alone takes \(other). The hit ratio is \(Figures.percent(cache.hits, of: cache.readCount)).",
+                        toDo: "Give its values a longer `ttl`, or remove this cache."))
             }
         }
         if let soft = costs.softMilliseconds, soft > 0, cache.loads * 60 >= Self.loadsMin, let fast = cache.loaders.quantile(0.05, .loads),
@@ -96,7 +97,7 @@ extension ClusterStatus {
             found.append(
                 .advice(
                     .softTimeout, "The loader of \(cache.name) is always slower than `softTimeout`",
-                    "95 of 100 calls take longer than \(Figures.duration(nanoseconds: soft * 1e6)): readers wait that long for nothing, and get the expired value.",
+                    "95 % of calls take longer than \(Figures.duration(nanoseconds: soft * 1e6)), so readers wait that long and still get the stale value.",
                     toDo: "Set `softTimeout` to zero, or above \(Figures.duration(nanoseconds: cache.loaders.quantile(0.95, .loads)))."))
         }
         return found

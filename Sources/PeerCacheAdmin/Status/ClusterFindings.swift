@@ -45,9 +45,9 @@ extension ClusterStatus {
         if !found.isEmpty { return wrong + found.filter { $0.level != .wrong } + advice }
         let count = present.count
         guard count > 1 else {
-            return advice + [.good("One peer, and it is well", "No other peer is known: it answers for all keys itself.")]
+            return advice + [.good("The only peer is healthy", "No other peers are known, so this peer owns all keys.")]
         }
-        return advice + [.good("All \(count) peers are well", "They agree on who answers for which key, and nothing is being moved.")]
+        return advice + [.good("All \(count) peers are healthy", "They agree on key ownership, and no keys are moving.")]
     }
 
     // MARK: Membership
@@ -57,8 +57,8 @@ extension ClusterStatus {
         if isCutOff {
             found.append(
                 .wrong(
-                    "This peer may be cut off", "It lost most of the others at once.",
-                    toDo: "Look at the page of a peer on another host. If that one sees the others, check this host's network."))
+                    "This peer may be partitioned", "It lost contact with most other peers at once.",
+                    toDo: "Open the admin page of a peer on another host. If that peer sees the others, check this host's network."))
         }
         let digests = Dictionary(grouping: told, by: \.digest)
         if digests.count > 1 {
@@ -67,25 +67,26 @@ extension ClusterStatus {
             found.append(
                 isOld
                     ? .wrong(
-                        "The peers are divided",
-                        "Groups of \(sizes) have different member lists, and each has an owner of its own for some keys.",
-                        toDo: "See that every peer reaches every other at its address.")
-                    : .moving("The member list is changing", "Groups of \(sizes) will agree in a moment."))
+                        "The cluster is partitioned",
+                        "Groups of \(sizes) peers have different member lists, so some keys have more than one owner.",
+                        toDo: "Check that all peers can reach each other at their advertised addresses.")
+                    : .moving("The member list is changing", "Groups of \(sizes) peers should converge shortly."))
         }
         if !lost.isEmpty { found.append(deaths(of: lost)) }
         let suspects = members.filter { $0.status == .suspect }, leaving = members.filter { $0.status == .leaving }
         if !suspects.isEmpty {
             found.append(
                 .moving(
-                    Self.title(suspects, "does not answer", "peers do not answer"),
-                    Self.list(suspects.map(\.title)) + ": dead in a few seconds, unless an answer comes."))
+                    Self.title(suspects, "is not responding", "peers are not responding"),
+                    Self.list(suspects.map(\.title)) + " will be declared dead in a few seconds if there is no response."))
         }
         if !leaving.isEmpty {
             found.append(
                 .moving(
                     Self.title(leaving, "is leaving", "peers are leaving"),
                     leaving.count == 1
-                        ? "Others fetch what only it holds." : "Others fetch what only they hold: \(Self.list(leaving.map(\.title)))."))
+                        ? "It is handing off its keys to other peers."
+                        : "These peers are handing off their keys: \(Self.list(leaving.map(\.title)))."))
         }
         return found
     }
@@ -96,10 +97,10 @@ extension ClusterStatus {
             let cause = "\(member.cause.map { "\($0)" } ?? "dead"), \(Figures.span(seconds: member.goneSeconds ?? 0)) ago"
             return lost.count == 1 ? cause.prefix(1).uppercased() + cause.dropFirst() : "\(member.title) (\(cause))"
         }
-        let detail = "\(Self.list(causes)). Others answer for \(lost.count == 1 ? "its" : "their") keys."
+        let detail = "\(Self.list(causes)). Other peers now serve \(lost.count == 1 ? "its" : "their") keys."
         return lost.allSatisfy { $0.goneSeconds ?? 0 < Self.restartSeconds }
-            ? .moving(title, detail, toDo: "Nothing to do if something starts \(pronoun) again.")
-            : .wrong(title, detail, toDo: "Nothing has started \(pronoun) again: do that, unless you wanted fewer peers.")
+            ? .moving(title, detail, toDo: "Nothing to do if your supervisor restarts \(pronoun).")
+            : .wrong(title, detail, toDo: "No replacement has joined. Restart \(pronoun), unless you meant to scale down.")
     }
 
     // MARK: Peer health
@@ -114,37 +115,37 @@ extension ClusterStatus {
                 .moving(
                     Self.title(waiting, "is not ready", "peers are not ready"),
                     Self.list(reasons)
-                        + (slots > 0 && waiting.count > 1 ? ". Keys are on the move: \(Figures.count(slots)) slots to go." : "."),
+                        + (slots > 0 && waiting.count > 1 ? ". Rebalancing: \(Figures.count(slots)) slots remaining." : "."),
                     toDo: "Nothing to do, unless it lasts for minutes."))
         }
         let regions = Dictionary(
             grouping: told.flatMap { $0.regions ?? [] }.filter { !$0.isReached || $0.behindMilliseconds > 10_000 }, by: \.name)
         for (name, told) in regions.sorted(by: { $0.key < $1.key }) {
             let seconds = Int((told.map(\.behindMilliseconds).max() ?? 0) / 1_000)
-            let title = "Region \(name) is told later what is written here"
+            let title = "Invalidations to region \(name) are delayed"
             let detail =
                 seconds > 0
-                ? "The oldest write waits for \(Figures.span(seconds: seconds)): what it replaced may still be read there."
-                : "It does not answer."
+                ? "The oldest has been queued for \(Figures.span(seconds: seconds)), so that region may serve stale values."
+                : "The region is unreachable."
             found.append(
                 seconds < Self.restartSeconds
-                    ? .moving(title, detail) : .wrong(title, detail, toDo: "See that the peers of both regions reach each other."))
+                    ? .moving(title, detail) : .wrong(title, detail, toDo: "Check that the peers of both regions can reach each other."))
         }
         let unconfirmed = told.reduce(0) { $0 + ($1.unconfirmedRemovals ?? 0) }
         if unconfirmed > 0 {
             found.append(
                 .moving(
-                    "\(Figures.count(unconfirmed)) removals wait for an owner",
-                    "These keys were invalidated, and some peers may still answer with what was before. It is tried again until their owners confirm it.",
-                    toDo: "Nothing to do, unless it lasts for minutes: then see that the peers reach each other."))
+                    "\(Figures.count(unconfirmed)) invalidations are unacknowledged",
+                    "Some peers may still return stale values. The invalidations are retried until the owners acknowledge them.",
+                    toDo: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."))
         }
         let late = present.filter { ($0.told?.loopDelay ?? 0) > Self.loopDelayMax }
         if !late.isEmpty {
             found.append(
                 .wrong(
-                    Self.title(late, "answers late", "peers answer late"),
-                    "Something blocks the event loops, or there is too little processor time: \(Self.list(late.map(\.title))).",
-                    toDo: "Look for calls that block, and at the limits of the processor."))
+                    Self.title(late, "is slow to respond", "peers are slow to respond"),
+                    "The event loops are blocked or the CPU is saturated on \(Self.list(late.map(\.title))).",
+                    toDo: "Check for blocking calls and CPU limits."))
         }
         let refusing = redisPorts.filter { $0.figures.refusedConnections > 0 }
         if !refusing.isEmpty {
@@ -157,8 +158,8 @@ extension ClusterStatus {
         if !silent.isEmpty {
             found.append(
                 .moving(
-                    Self.title(silent, "tells nothing", "peers tell nothing"),
-                    "Members that did not answer this page: \(Self.list(silent.map(\.title))).",
+                    Self.title(silent, "did not report its status", "peers did not report their status"),
+                    "The status request got no response from \(Self.list(silent.map(\.title))).",
                     toDo: "Nothing to do, unless it lasts for minutes."))
         }
         return found
@@ -171,10 +172,10 @@ extension ClusterStatus {
         for cache in caches where cache.isIrreplaceable == true && cache.evictions > 0 {
             found.append(
                 .wrong(
-                    "\(cache.name) loses values, as the memory is full",
-                    "\(Figures.count(cache.evictions)) entries a second give way, and no loader brings them back. Where they are sessions, users are "
-                        + "logged out.",
-                    toDo: "Raise \(memorySetting)\(hasOnlyRedisPeers ? "" : ", or give the caches that fill it a `memoryMax`")."))
+                    "\(cache.name) is losing values because memory is full",
+                    "\(Figures.count(cache.evictions)) entries per second are evicted, and no loader restores them. If they are sessions, "
+                        + "users are logged out.",
+                    toDo: "Increase \(memorySetting)\(hasOnlyRedisPeers ? "" : ", or give the caches that fill it a `memoryMax`")."))
         }
         let evicting = caches.filter { $0.evictions > 0 && !$0.hasLoader && $0.isIrreplaceable != true }
         if !evicting.isEmpty { found.append(evictions(from: evicting)) }
@@ -183,16 +184,17 @@ extension ClusterStatus {
         if !refused.isEmpty {
             found.append(
                 .wrong(
-                    "Reads are refused", "Too many loaders run, or too many callers wait for one: \(Self.list(refused.map(\.name))).",
-                    toDo: "Look at why the data source is slow."))
+                    "Reads are being rejected",
+                    "Too many loaders are running, or too many callers are waiting for one load: \(Self.list(refused.map(\.name))).",
+                    toDo: "Find out why the data source is slow."))
         }
         let held = caches.reduce(0) { $0 + $1.bytes }
         for cache in caches where cache.isHardlyRead && 2 * cache.bytes > held && told.contains(where: { $0.fill > 0.9 }) {
             found.append(
                 .wrong(
-                    "\(cache.name) fills the memory, and is hardly read",
-                    "It has \(Figures.percent(Double(cache.bytes), of: Double(held))) of what is held. Of 100 values that it stores, fewer than 5 are "
-                        + "read again, and others give way to them.",
+                    "\(cache.name) fills the memory but is rarely read",
+                    "It holds \(Figures.percent(Double(cache.bytes), of: Double(held))) of the cached data. Fewer than 5 % of its "
+                        + "values are read again, and other entries are evicted to make room for them.",
                     toDo: hasOnlyRedisPeers
                         ? "Give its keys a short expiry, and avoid unique parts in keys."
                         : "Give it a `memoryMax`, and avoid unique parts in keys."))
@@ -211,7 +213,8 @@ extension ClusterStatus {
             "Entries are being evicted from \(names.count == 1 ? names[0] : "\(names.count) caches")",
             "The memory of \(Self.list(peers.map(\.title))) is full. \(Figures.count(Self.all(caches).evictions)) entries per second are "
                 + "evicted\(names.count == 1 ? "" : " from " + Self.list(names)), and no loader restores them.",
-            toDo: "Nothing to do if clients can recompute these values. If they are sessions, locks or counters, raise \(memorySetting).")
+            toDo: "Nothing to do if clients can recompute these values. If they are sessions, locks or counters, increase \(memorySetting)."
+        )
     }
 
     /// Returns one finding per cause of load failures. Error messages that differ only in their digits count as the same cause.
@@ -222,14 +225,14 @@ extension ClusterStatus {
             var detail = caches.count == 1 ? "" : Self.list(caches.map(\.name)) + ": "
             detail += "\(Figures.percent(all.loadErrors, of: all.loads)) of the last minute's loader calls threw"
             if let text = failures.first?.text {
-                detail += ", the last “\(text.split(whereSeparator: \.isNewline).joined(separator: " "))”"
+                detail += ", most recently “\(text.split(whereSeparator: \.isNewline).joined(separator: " "))”"
             }
             detail +=
                 stale > 0 && failures.count == caches.count
-                ? ". Readers get older values for another \(Figures.span(seconds: stale))." : ". Reads that find no value fail."
+                ? ". Stale values can be served for another \(Figures.span(seconds: stale))." : ". Reads fail on a cache miss."
             return .wrong(
-                caches.count == 1 ? "Loads of \(caches[0].name) fail" : "Loads of \(caches.count) caches fail", detail,
-                toDo: "Look at the data source.")
+                caches.count == 1 ? "Loads are failing in \(caches[0].name)" : "Loads are failing in \(caches.count) caches", detail,
+                toDo: "Check the data source.")
         }
     }
 

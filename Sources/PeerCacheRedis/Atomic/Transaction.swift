@@ -32,7 +32,7 @@ struct Transaction: Sendable {
         }
         guard !(usesKeys && usesWholeDatabase) else {
             throw CommandError(
-                "ERR FLUSHDB, FLUSHALL, KEYS, SCAN, DBSIZE and RANDOMKEY cannot be atomic with commands on keys: send them outside MULTI")
+                "ERR FLUSHDB, FLUSHALL, KEYS, SCAN, DBSIZE and RANDOMKEY cannot be atomic with key commands. Send them outside MULTI")
         }
         parts.append(work)
     }

@@ -5,16 +5,16 @@ extension Command {
     static let connection: [Command] = [
         Command(
             "HELLO", -1, .connection, [.fast, .isForStrangers, .isForbiddenInMulti],
-            "Chooses the form of the protocol, 2 or 3; with AUTH and SETNAME.", .session(hello)),
-        Command("AUTH", -2, .connection, [.fast, .isForStrangers, .isForbiddenInMulti], "Tells the password.", .session(auth)),
-        Command("SELECT", 2, .connection, [.fast], "Goes to another database, which is another cache.", .session(select)),
-        Command("PING", -1, .connection, [.fast], "PONG, or the text that it brings.", .session(ping)),
-        Command("ECHO", 2, .connection, [.fast], "The text that it brings.", .session(ping)),
+            "Selects protocol version 2 or 3. Supports AUTH and SETNAME.", .session(hello)),
+        Command("AUTH", -2, .connection, [.fast, .isForStrangers, .isForbiddenInMulti], "Authenticates the connection.", .session(auth)),
+        Command("SELECT", 2, .connection, [.fast], "Switches to another database. Each database is a separate cache.", .session(select)),
+        Command("PING", -1, .connection, [.fast], "Returns PONG, or the given message.", .session(ping)),
+        Command("ECHO", 2, .connection, [.fast], "Returns the given message.", .session(ping)),
         Command(
-            "CLIENT", -2, .connection, [], "ID, SETNAME, GETNAME, SETINFO, INFO, LIST; NO-EVICT and NO-TOUCH have no effect.",
+            "CLIENT", -2, .connection, [], "Supports ID, SETNAME, GETNAME, SETINFO, INFO and LIST. NO-EVICT and NO-TOUCH have no effect.",
             .session(client)),
-        Command("QUIT", -1, .connection, [.fast, .isForStrangers], "Ends the connection.", .quit),
-        Command("RESET", 1, .connection, [.fast, .isForStrangers], "Begins the connection anew: database 0, protocol 2.", .reset),
+        Command("QUIT", -1, .connection, [.fast, .isForStrangers], "Closes the connection.", .quit),
+        Command("RESET", 1, .connection, [.fast, .isForStrangers], "Resets the connection to database 0 and protocol 2.", .reset),
     ]
 
     private static func hello(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
@@ -104,7 +104,7 @@ extension Command {
             return .text(server.clients.withLock { $0.values.sorted { $0.id < $1.id } }.map { $0.line + "\n" }.joined())
         case ("NO-EVICT", 3), ("NO-TOUCH", 3), ("CAPA", 3...): break
         case ("TRACKING", _), ("CACHING", _), ("TRACKINGINFO", _), ("GETREDIR", _):
-            throw CommandError("NOTSUPPORTED PeerCache does not tell clients which keys have changed")
+            throw CommandError("NOTSUPPORTED PeerCache does not support client tracking")
         default:
             return try help(
                 arguments, "GETNAME", "ID", "INFO", "LIST", "NO-EVICT ON|OFF", "NO-TOUCH ON|OFF", "SETINFO LIB-NAME|LIB-VER text",

@@ -3,22 +3,24 @@ internal import NIOCore
 extension Command {
     static let hashes: [Command] = [
         Command(
-            "HSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets fields of a hash; returns how many are new.", .keys(hset)),
-        Command("HMSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets fields of a hash.", .keys(hset)),
-        Command("HGET", 3, .hash, [.readonly, .fast], keys: .one, "One field of a hash.", .keys(hget)),
-        Command("HMGET", -3, .hash, [.readonly, .fast], keys: .one, "Several fields of a hash.", .keys(hmget)),
-        Command("HGETALL", 2, .hash, [.readonly], keys: .one, "All fields of a hash with their values.", hgetall),
-        Command("HDEL", -3, .hash, [.write, .fast], keys: .one, "Removes fields of a hash.", .keys(hdel)),
-        Command("HEXISTS", 3, .hash, [.readonly, .fast], keys: .one, "Whether a hash has a field.", .keys(hexists)),
-        Command("HLEN", 2, .hash, [.readonly, .fast], keys: .one, "How many fields a hash has.", hlen),
-        Command("HKEYS", 2, .hash, [.readonly], keys: .one, "The names of a hash's fields.", hkeys),
-        Command("HVALS", 2, .hash, [.readonly], keys: .one, "The values of a hash's fields.", hvals),
-        Command("HSTRLEN", 3, .hash, [.readonly, .fast], keys: .one, "The length of a field's value.", .keys(hstrlen)),
-        Command("HSETNX", 4, .hash, [.write, .fast], keys: .one, "Sets a field if the hash has none of that name.", .keys(hsetnx)),
-        Command("HINCRBY", 4, .hash, [.write, .fast], keys: .one, "Adds to the number in a field.", .keys(hincrby)),
-        Command("HINCRBYFLOAT", 4, .hash, [.write, .fast], keys: .one, "Adds a decimal number to that in a field.", .keys(hincrbyfloat)),
-        Command("HRANDFIELD", -2, .hash, [.readonly], keys: .one, "Fields by chance: one, or so many; with WITHVALUES.", .keys(hrandfield)),
-        Command("HSCAN", -3, .hash, [.readonly], keys: .one, "All fields of a hash at once; with MATCH, COUNT and NOVALUES.", .keys(hscan)),
+            "HSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets hash fields and returns how many are new.", .keys(hset)),
+        Command("HMSET", -4, .hash, [.write, .fast], keys: .one, replaces: true, "Sets hash fields.", .keys(hset)),
+        Command("HGET", 3, .hash, [.readonly, .fast], keys: .one, "Returns the value of a hash field.", .keys(hget)),
+        Command("HMGET", -3, .hash, [.readonly, .fast], keys: .one, "Returns the values of several hash fields.", .keys(hmget)),
+        Command("HGETALL", 2, .hash, [.readonly], keys: .one, "Returns all fields and values of a hash.", hgetall),
+        Command("HDEL", -3, .hash, [.write, .fast], keys: .one, "Removes fields from a hash.", .keys(hdel)),
+        Command("HEXISTS", 3, .hash, [.readonly, .fast], keys: .one, "Returns whether a hash field exists.", .keys(hexists)),
+        Command("HLEN", 2, .hash, [.readonly, .fast], keys: .one, "Returns the number of fields in a hash.", hlen),
+        Command("HKEYS", 2, .hash, [.readonly], keys: .one, "Returns all field names of a hash.", hkeys),
+        Command("HVALS", 2, .hash, [.readonly], keys: .one, "Returns all values of a hash.", hvals),
+        Command("HSTRLEN", 3, .hash, [.readonly, .fast], keys: .one, "Returns the length of a hash field's value.", .keys(hstrlen)),
+        Command("HSETNX", 4, .hash, [.write, .fast], keys: .one, "Sets a hash field unless it exists.", .keys(hsetnx)),
+        Command("HINCRBY", 4, .hash, [.write, .fast], keys: .one, "Increments an integer hash field.", .keys(hincrby)),
+        Command("HINCRBYFLOAT", 4, .hash, [.write, .fast], keys: .one, "Increments a floating-point hash field.", .keys(hincrbyfloat)),
+        Command("HRANDFIELD", -2, .hash, [.readonly], keys: .one, "Returns random fields. Supports WITHVALUES.", .keys(hrandfield)),
+        Command(
+            "HSCAN", -3, .hash, [.readonly], keys: .one, "Returns all fields in one reply. Supports MATCH, COUNT and NOVALUES.",
+            .keys(hscan)),
     ]
 
     /// Infers the collection type from the first letter of the command name, because sets and sorted sets reuse the hash commands.
@@ -77,7 +79,7 @@ extension Command {
             var steps = Glob.stepsMax
             let fields = hash.fields.filter { field in options.glob.map { $0.matches(Array(field.name.readableBytesView), &steps) } ?? true
             }
-            if steps < 0 { return .error("ERR the pattern takes more than \(Glob.stepsMax) comparisons: use a shorter one") }
+            if steps < 0 { return .error("ERR the pattern needs more than \(Glob.stepsMax) comparisons. Use a shorter one") }
             return .list([.string("0"), .list(fields.flatMap { hasValues ? [.bytes($0.name), .bytes($0.value)] : [.bytes($0.name)] })])
         }
     }

@@ -2,39 +2,39 @@ internal import NIOCore
 
 extension Command {
     static let generic: [Command] = [
-        Command("DEL", -2, .generic, [.write], keys: .all, "Removes keys; returns how many there were.", .keys(del)),
-        Command("UNLINK", -2, .generic, [.write, .fast], keys: .all, "Removes keys; returns how many there were.", .keys(del)),
-        Command("EXISTS", -2, .generic, [.readonly, .fast], keys: .all, "How many of the keys there are.", .keys(exists)),
-        Command("TOUCH", -2, .generic, [.readonly, .fast], keys: .all, "How many of the keys there are.", .keys(exists)),
-        Command("TYPE", 2, .generic, [.readonly, .fast], keys: .one, "string, hash, list, set, zset or none.", .keys(type)),
+        Command("DEL", -2, .generic, [.write], keys: .all, "Removes keys and returns how many existed.", .keys(del)),
+        Command("UNLINK", -2, .generic, [.write, .fast], keys: .all, "Same as DEL.", .keys(del)),
+        Command("EXISTS", -2, .generic, [.readonly, .fast], keys: .all, "Returns how many of the keys exist.", .keys(exists)),
+        Command("TOUCH", -2, .generic, [.readonly, .fast], keys: .all, "Same as EXISTS.", .keys(exists)),
+        Command("TYPE", 2, .generic, [.readonly, .fast], keys: .one, "Returns string, hash, list, set, zset or none.", .keys(type)),
         Command(
-            "EXPIRE", -3, .generic, [.write, .fast], keys: .one, "Lets a key end after some seconds; with NX, XX, GT or LT.",
+            "EXPIRE", -3, .generic, [.write, .fast], keys: .one, "Sets a key's TTL in seconds. Supports NX, XX, GT and LT.",
             expire(.seconds)),
         Command(
-            "PEXPIRE", -3, .generic, [.write, .fast], keys: .one, "Lets a key end after some milliseconds; with NX, XX, GT or LT.",
+            "PEXPIRE", -3, .generic, [.write, .fast], keys: .one, "Sets a key's TTL in milliseconds. Supports NX, XX, GT and LT.",
             expire(.milliseconds)),
         Command(
-            "EXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Lets a key end at a time in seconds since 1970.",
+            "EXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Sets a key's expiry as a Unix time in seconds.",
             expire(.seconds, isAbsolute: true)),
         Command(
-            "PEXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Lets a key end at a time in milliseconds since 1970.",
+            "PEXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Sets a key's expiry as a Unix time in milliseconds.",
             expire(.milliseconds, isAbsolute: true)),
-        Command("PERSIST", 2, .generic, [.write, .fast], keys: .one, "Takes a key's expiry away.", .keys(persist)),
-        Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "What is left of a key's life, in seconds.", ttl),
-        Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "What is left of a key's life, in milliseconds.", pttl),
-        Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "When a key ends, in seconds since 1970.", expiretime),
+        Command("PERSIST", 2, .generic, [.write, .fast], keys: .one, "Removes a key's expiry.", .keys(persist)),
+        Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in seconds.", ttl),
+        Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in milliseconds.", pttl),
+        Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix seconds.", expiretime),
         Command(
-            "PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "When a key ends, in milliseconds since 1970.", pexpiretime),
+            "PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix milliseconds.", pexpiretime),
         Command(
-            "SCAN", -2, .generic, [.readonly], "Some of the keys, and where to go on; with MATCH, COUNT and TYPE.",
+            "SCAN", -2, .generic, [.readonly], "Iterates over keys with a cursor. Supports MATCH, COUNT and TYPE.",
             .database(KeyListing.scan)),
-        Command("KEYS", 2, .generic, [.readonly], "All keys that match a pattern.", .database(KeyListing.keys)),
-        Command("RANDOMKEY", 1, .generic, [.readonly], "One of the keys, by chance.", .database(KeyListing.randomkey)),
-        Command("RENAME", 3, .generic, [.write], keys: .two, "Moves a value to another key.", .work(rename)),
-        Command("RENAMENX", 3, .generic, [.write, .fast], keys: .two, "As RENAME, if the other key has no value.", .work(rename)),
-        Command("COPY", -3, .generic, [.write], keys: .two, "Stores a value under another key, too; with DB and REPLACE.", .work(copy)),
-        Command("OBJECT", -2, .generic, [.readonly], "ENCODING and REFCOUNT of a value.", .work(object)),
-        Command("MEMORY", -2, .server, [.readonly], "USAGE: bytes of a key with its value.", .work(memory)),
+        Command("KEYS", 2, .generic, [.readonly], "Returns all keys that match a pattern.", .database(KeyListing.keys)),
+        Command("RANDOMKEY", 1, .generic, [.readonly], "Returns a random key.", .database(KeyListing.randomkey)),
+        Command("RENAME", 3, .generic, [.write], keys: .two, "Renames a key.", .work(rename)),
+        Command("RENAMENX", 3, .generic, [.write, .fast], keys: .two, "Renames a key unless the target exists.", .work(rename)),
+        Command("COPY", -3, .generic, [.write], keys: .two, "Copies a value to another key. Supports DB and REPLACE.", .work(copy)),
+        Command("OBJECT", -2, .generic, [.readonly], "Supports ENCODING and REFCOUNT.", .work(object)),
+        Command("MEMORY", -2, .server, [.readonly], "USAGE returns the size of a key and its value in bytes.", .work(memory)),
     ]
 
     // MARK: Renaming and copying
@@ -85,7 +85,7 @@ extension Command {
                 return .string(value.readableBytes <= 44 ? "embstr" : "raw")
             }
         case ("REFCOUNT", 3): return facts(arguments, session) { _ in .integer(1) }
-        case ("FREQ", 3), ("IDLETIME", 3): throw CommandError("NOTSUPPORTED PeerCache does not tell when a key was read")
+        case ("FREQ", 3), ("IDLETIME", 3): throw CommandError("NOTSUPPORTED PeerCache does not report key access times or frequencies")
         default: return .reply(try help(arguments, "ENCODING key", "REFCOUNT key"))
         }
     }
@@ -96,7 +96,7 @@ extension Command {
             let key = arguments.byteCount(2)
             return facts(arguments, session) { .integer(Int64(key + $0.readableBytes + 64)) }
         case ("DOCTOR", _), ("MALLOC-STATS", _), ("PURGE", _), ("STATS", _):
-            throw CommandError("NOTSUPPORTED PeerCache has no such figures: see INFO memory")
+            throw CommandError("NOTSUPPORTED PeerCache does not provide these statistics. Use INFO memory")
         default: return .reply(try help(arguments, "USAGE key"))
         }
     }

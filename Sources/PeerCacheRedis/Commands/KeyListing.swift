@@ -40,7 +40,7 @@ enum KeyListing {
         var found: Set<[UInt8]> = []
         try await visit(session, server) { keys in
             for key in keys where glob.matches(key) { found.insert(key) }
-            guard found.count <= keysMax else { throw CommandError("ERR more than \(keysMax) keys match: use SCAN") }
+            guard found.count <= keysMax else { throw CommandError("ERR more than \(keysMax) keys match. Use SCAN") }
         }
         return .list(found.map { .bytes(ByteBuffer(bytes: $0)) })
     }

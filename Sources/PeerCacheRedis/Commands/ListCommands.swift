@@ -5,17 +5,17 @@ internal import PeerCacheTransport
 /// The list commands that locks and rate limiters need.
 extension Command {
     static let lists: [Command] = [
-        Command("LPUSH", -3, .list, [.write, .fast], keys: .one, "Adds to the front of a list; returns its length.", .keys(push)),
-        Command("RPUSH", -3, .list, [.write, .fast], keys: .one, "Adds to the end of a list; returns its length.", .keys(push)),
-        Command("LPOP", -2, .list, [.write, .fast], keys: .one, "Takes the first element of a list, or so many.", .keys(pop)),
-        Command("RPOP", -2, .list, [.write, .fast], keys: .one, "Takes the last element of a list, or so many.", .keys(pop)),
-        Command("LLEN", 2, .list, [.readonly, .fast], keys: .one, "The length of a list.", .keys(llen)),
-        Command("LINDEX", 3, .list, [.readonly], keys: .one, "An element of a list; counted from its end if negative.", .keys(lindex)),
-        Command("LRANGE", 4, .list, [.readonly], keys: .one, "A part of a list.", .keys(lrange)),
-        Command("LTRIM", 4, .list, [.write], keys: .one, "Keeps a part of a list.", .keys(ltrim)),
+        Command("LPUSH", -3, .list, [.write, .fast], keys: .one, "Prepends elements to a list and returns its length.", .keys(push)),
+        Command("RPUSH", -3, .list, [.write, .fast], keys: .one, "Appends elements to a list and returns its length.", .keys(push)),
+        Command("LPOP", -2, .list, [.write, .fast], keys: .one, "Removes and returns the first elements of a list.", .keys(pop)),
+        Command("RPOP", -2, .list, [.write, .fast], keys: .one, "Removes and returns the last elements of a list.", .keys(pop)),
+        Command("LLEN", 2, .list, [.readonly, .fast], keys: .one, "Returns the length of a list.", .keys(llen)),
+        Command("LINDEX", 3, .list, [.readonly], keys: .one, "Returns a list element. Negative indexes count from the end.", .keys(lindex)),
+        Command("LRANGE", 4, .list, [.readonly], keys: .one, "Returns a range of list elements.", .keys(lrange)),
+        Command("LTRIM", 4, .list, [.write], keys: .one, "Trims a list to a range.", .keys(ltrim)),
         Command(
             "BLPOP", -3, .list, [.write, .isForbiddenInMulti], keys: .allButLast,
-            "As LPOP, of the first list that has an element; waits for one so many seconds, 0: without end.", .work(blpop)),
+            "Pops from the first non-empty list, blocking up to a timeout in seconds. 0 blocks indefinitely.", .work(blpop)),
     ]
 
     private static func read(_ arguments: Arguments, _ body: @escaping @Sendable ([ByteBuffer]) -> Reply) -> KeyPlan {

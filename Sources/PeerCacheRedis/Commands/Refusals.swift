@@ -2,7 +2,7 @@
 /// clients hide errors that start with `ERR`.
 enum Refusals {
     static let all: KeyValuePairs<String, [String]> = [
-        "queues, and of lists and sets only what caches, locks and rate limiters need": [
+        "queues, or list and set commands beyond those that caches, locks and rate limiters need": [
             "BLMOVE", "BLMPOP", "BRPOP", "BRPOPLPUSH", "BZMPOP", "BZPOPMAX", "BZPOPMIN", "LINSERT", "LMOVE", "LMPOP", "LPOS", "LPUSHX",
             "LREM", "LSET", "RPOPLPUSH", "RPUSHX", "SDIFF", "SDIFFSTORE", "SINTER", "SINTERCARD", "SINTERSTORE", "SMISMEMBER", "SMOVE",
 
@@ -10,7 +10,7 @@ enum Refusals {
             "ZPOPMAX", "ZPOPMIN", "ZRANDMEMBER", "ZRANGEBYLEX", "ZRANGESTORE", "ZRANK", "ZREMRANGEBYLEX", "ZREVRANGEBYLEX", "ZREVRANK",
             "ZUNION", "ZUNIONSTORE",
         ],
-        "places on a map": [
+        "geospatial indexes": [
             "GEOADD", "GEODIST", "GEOHASH", "GEOPOS", "GEORADIUS", "GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO", "GEORADIUS_RO", "GEOSEARCH",
             "GEOSEARCHSTORE",
         ],
@@ -18,25 +18,25 @@ enum Refusals {
             "XACK", "XADD", "XAUTOCLAIM", "XCLAIM", "XDEL", "XGROUP", "XINFO", "XLEN", "XPENDING", "XRANGE", "XREAD", "XREADGROUP",
             "XREVRANGE", "XSETID", "XTRIM",
         ],
-        "channels": [
+        "pub/sub": [
             "PSUBSCRIBE", "PUBLISH", "PUBSUB", "PUNSUBSCRIBE", "SPUBLISH", "SSUBSCRIBE", "SUBSCRIBE", "SUNSUBSCRIBE", "UNSUBSCRIBE",
         ],
-        "bitmaps and HyperLogLogs": [
+        "bitmaps or HyperLogLogs": [
             "BITCOUNT", "BITFIELD", "BITFIELD_RO", "BITOP", "BITPOS", "GETBIT", "PFADD", "PFCOUNT", "PFDEBUG", "PFMERGE", "PFSELFTEST",
             "SETBIT",
         ],
         "functions": ["FCALL", "FCALL_RO", "FUNCTION"],
-        "replication by the Redis protocol": [
+        "Redis replication": [
             "FAILOVER", "PSYNC", "REPLCONF", "REPLICAOF", "ROLE", "SENTINEL", "SLAVEOF", "SYNC", "WAIT", "WAITAOF",
         ],
-        "files": ["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
-        "form of values to move them by": ["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
-        "way to move keys between databases; COPY stores them in another one": ["MOVE", "SWAPDB"],
-        "sorting, and no comparing of texts": ["LCS", "SORT", "SORT_RO"],
-        "users but `default`": ["ACL"],
+        "persistence to disk": ["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
+        "dumping, restoring or migrating keys": ["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
+        "moving keys between databases. Use COPY": ["MOVE", "SWAPDB"],
+        "sorting or string comparison": ["LCS", "SORT", "SORT_RO"],
+        "users other than `default`": ["ACL"],
         "modules": ["MODULE"],
-        "log of slow commands; its metrics have the times": ["LATENCY", "SLOWLOG"],
-        "way for clients to watch or to stop the server": ["DEBUG", "LOLWUT", "MONITOR", "SHUTDOWN"],
+        "the slow log or latency monitoring. Use its metrics": ["LATENCY", "SLOWLOG"],
+        "monitoring or stopping the server from a client": ["DEBUG", "LOLWUT", "MONITOR", "SHUTDOWN"],
     ]
 
     private static let whats: [String: String] = Dictionary(
@@ -45,7 +45,7 @@ enum Refusals {
     /// Returns the error for a command that is not in the ``CommandTable``.
     static func error(for arguments: Arguments) -> CommandError {
         let name = arguments.text(0)
-        if let what = whats[name.uppercased()] { return CommandError("NOTSUPPORTED PeerCache has no \(what)") }
+        if let what = whats[name.uppercased()] { return CommandError("NOTSUPPORTED PeerCache does not support \(what)") }
         if ["ASKING", "CLUSTER", "READONLY", "READWRITE"].contains(name.uppercased()) {
             return CommandError("ERR This instance has cluster support disabled")
         }

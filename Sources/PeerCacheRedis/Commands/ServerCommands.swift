@@ -2,13 +2,13 @@ internal import NIOCore
 
 extension Command {
     static let server: [Command] = [
-        Command("INFO", -1, .server, [], "Facts and counters of this peer, for monitoring.", .server(info)),
-        Command("DBSIZE", 1, .server, [.readonly], "How many keys a database has; goes through all.", .database(KeyListing.dbsize)),
-        Command("FLUSHDB", -1, .server, [.write], "Empties a database.", .database(flushdb)),
-        Command("FLUSHALL", -1, .server, [.write], "Empties all databases of this port.", .database(flushall)),
-        Command("CONFIG", -2, .server, [], "GET tells settings; the program sets them.", .server(config)),
-        Command("COMMAND", -1, .server, [], "COUNT, DOCS, INFO, LIST and GETKEYS tell of these commands.", .session(command)),
-        Command("TIME", 1, .server, [.fast], "The server's time: seconds since 1970, and microseconds.", .session(time)),
+        Command("INFO", -1, .server, [], "Returns information and statistics about this peer.", .server(info)),
+        Command("DBSIZE", 1, .server, [.readonly], "Counts the keys in a database by scanning them.", .database(KeyListing.dbsize)),
+        Command("FLUSHDB", -1, .server, [.write], "Removes all keys from a database.", .database(flushdb)),
+        Command("FLUSHALL", -1, .server, [.write], "Removes all keys from all databases of this port.", .database(flushall)),
+        Command("CONFIG", -2, .server, [], "Supports GET only. The host program controls the settings.", .server(config)),
+        Command("COMMAND", -1, .server, [], "Describes commands. Supports COUNT, DOCS, INFO, LIST and GETKEYS.", .session(command)),
+        Command("TIME", 1, .server, [.fast], "Returns the server's Unix time in seconds and microseconds.", .session(time)),
     ]
 
     private static func info(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
@@ -36,7 +36,7 @@ extension Command {
     private static func config(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         if arguments.has("HELP", at: 1) { return try Command.help(arguments, "GET pattern [pattern …]") }
         guard arguments.has("GET", at: 1) else {
-            throw CommandError("ERR PeerCache is configured by the program that runs it: of CONFIG there is only GET")
+            throw CommandError("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it")
         }
         guard arguments.count > 2 else { throw CommandError.wrongCount("config|get") }
         let patterns = (2..<min(arguments.count, 66)).map { Glob(Array(arguments.text($0).lowercased().utf8.prefix(256))) }

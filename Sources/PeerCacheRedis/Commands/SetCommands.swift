@@ -4,32 +4,34 @@ internal import NIOCore
 /// commands. A set's field values are empty, and a sorted set's field values are the scores.
 extension Command {
     static let sets: [Command] = [
-        Command("SADD", -3, .set, [.write, .fast], keys: .one, "Adds members to a set; returns how many are new.", .keys(sadd)),
-        Command("SREM", -3, .set, [.write, .fast], keys: .one, "Removes members of a set.", .keys(hdel)),
-        Command("SPOP", -2, .set, [.write, .fast], keys: .one, "Takes a member out of a set, or so many, by chance.", .keys(spop)),
-        Command("SMEMBERS", 2, .set, [.readonly], keys: .one, "All members of a set.", smembers),
-        Command("SISMEMBER", 3, .set, [.readonly, .fast], keys: .one, "Whether a set has a member.", .keys(hexists)),
-        Command("SRANDMEMBER", -2, .set, [.readonly], keys: .one, "Members of a set by chance: one, or so many.", .keys(hrandfield)),
-        Command("SCARD", 2, .set, [.readonly, .fast], keys: .one, "How many members a set has.", hlen),
-        Command("SSCAN", -3, .set, [.readonly], keys: .one, "All members of a set at once; with MATCH and COUNT.", .keys(hscan)),
+        Command("SADD", -3, .set, [.write, .fast], keys: .one, "Adds members to a set and returns how many are new.", .keys(sadd)),
+        Command("SREM", -3, .set, [.write, .fast], keys: .one, "Removes members from a set.", .keys(hdel)),
+        Command("SPOP", -2, .set, [.write, .fast], keys: .one, "Removes and returns random members of a set.", .keys(spop)),
+        Command("SMEMBERS", 2, .set, [.readonly], keys: .one, "Returns all members of a set.", smembers),
+        Command("SISMEMBER", 3, .set, [.readonly, .fast], keys: .one, "Returns whether a set contains a member.", .keys(hexists)),
+        Command("SRANDMEMBER", -2, .set, [.readonly], keys: .one, "Returns random members of a set.", .keys(hrandfield)),
+        Command("SCARD", 2, .set, [.readonly, .fast], keys: .one, "Returns the number of members in a set.", hlen),
+        Command("SSCAN", -3, .set, [.readonly], keys: .one, "Returns all members in one reply. Supports MATCH and COUNT.", .keys(hscan)),
         Command(
-            "ZADD", -4, .sortedSet, [.write, .fast], keys: .one, "Adds members with scores; with NX, XX, GT, LT, CH and INCR.", .keys(zadd)),
-        Command("ZINCRBY", 4, .sortedSet, [.write, .fast], keys: .one, "Adds to a member's score.", .keys(zadd)),
-        Command("ZREM", -3, .sortedSet, [.write, .fast], keys: .one, "Removes members of a sorted set.", .keys(hdel)),
-        Command("ZSCORE", 3, .sortedSet, [.readonly, .fast], keys: .one, "A member's score.", .keys(zscore)),
-        Command("ZCARD", 2, .sortedSet, [.readonly, .fast], keys: .one, "How many members a sorted set has.", hlen),
+            "ZADD", -4, .sortedSet, [.write, .fast], keys: .one, "Adds members with scores. Supports NX, XX, GT, LT, CH and INCR.",
+            .keys(zadd)),
+        Command("ZINCRBY", 4, .sortedSet, [.write, .fast], keys: .one, "Increments a member's score.", .keys(zadd)),
+        Command("ZREM", -3, .sortedSet, [.write, .fast], keys: .one, "Removes members from a sorted set.", .keys(hdel)),
+        Command("ZSCORE", 3, .sortedSet, [.readonly, .fast], keys: .one, "Returns a member's score.", .keys(zscore)),
+        Command("ZCARD", 2, .sortedSet, [.readonly, .fast], keys: .one, "Returns the number of members in a sorted set.", hlen),
         Command(
-            "ZCOUNT", 4, .sortedSet, [.readonly, .fast], keys: .one, "How many members have a score from one to another.", .keys(zcount)),
+            "ZCOUNT", 4, .sortedSet, [.readonly, .fast], keys: .one, "Counts the members in a score range.", .keys(zcount)),
         Command(
-            "ZRANGE", -4, .sortedSet, [.readonly], keys: .one, "Members by their place, or BYSCORE; with REV, LIMIT and WITHSCORES.",
+            "ZRANGE", -4, .sortedSet, [.readonly], keys: .one, "Returns members by rank. Supports BYSCORE, REV, LIMIT and WITHSCORES.",
             .keys(zrange)),
-        Command("ZREVRANGE", -4, .sortedSet, [.readonly], keys: .one, "As ZRANGE with REV.", .keys(zrange)),
-        Command("ZRANGEBYSCORE", -4, .sortedSet, [.readonly], keys: .one, "As ZRANGE with BYSCORE.", .keys(zrange)),
-        Command("ZREVRANGEBYSCORE", -4, .sortedSet, [.readonly], keys: .one, "As ZRANGE with BYSCORE and REV.", .keys(zrange)),
-        Command("ZREMRANGEBYSCORE", 4, .sortedSet, [.write], keys: .one, "Removes members by their score.", .keys(zremrange)),
-        Command("ZREMRANGEBYRANK", 4, .sortedSet, [.write], keys: .one, "Removes members by their place.", .keys(zremrange)),
+        Command("ZREVRANGE", -4, .sortedSet, [.readonly], keys: .one, "Same as ZRANGE with REV.", .keys(zrange)),
+        Command("ZRANGEBYSCORE", -4, .sortedSet, [.readonly], keys: .one, "Same as ZRANGE with BYSCORE.", .keys(zrange)),
+        Command("ZREVRANGEBYSCORE", -4, .sortedSet, [.readonly], keys: .one, "Same as ZRANGE with BYSCORE and REV.", .keys(zrange)),
+        Command("ZREMRANGEBYSCORE", 4, .sortedSet, [.write], keys: .one, "Removes the members in a score range.", .keys(zremrange)),
+        Command("ZREMRANGEBYRANK", 4, .sortedSet, [.write], keys: .one, "Removes the members in a rank range.", .keys(zremrange)),
         Command(
-            "ZSCAN", -3, .sortedSet, [.readonly], keys: .one, "All members with their scores at once; with MATCH and COUNT.", .keys(hscan)),
+            "ZSCAN", -3, .sortedSet, [.readonly], keys: .one, "Returns all members and scores in one reply. Supports MATCH and COUNT.",
+            .keys(hscan)),
     ]
 
     // MARK: Sets

@@ -3,33 +3,35 @@ internal import NIOCore
 
 extension Command {
     static let strings: [Command] = [
-        Command("GET", 2, .string, [.readonly, .fast], keys: .one, "The value of a key.", .keys(get)),
+        Command("GET", 2, .string, [.readonly, .fast], keys: .one, "Returns the value of a key.", .keys(get)),
         Command(
             "SET", -3, .string, [.write], keys: .one, replaces: true,
-            "Stores a value; with EX, PX, EXAT, PXAT or KEEPTTL, NX or XX, and GET.", .keys(set)),
-        Command("SETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value for some seconds.", setex(.seconds, "setex")),
+            "Stores a value. Supports EX, PX, EXAT, PXAT, KEEPTTL, NX, XX and GET.", .keys(set)),
         Command(
-            "PSETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value for some milliseconds.",
+            "SETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value with a TTL in seconds.", setex(.seconds, "setex")),
+        Command(
+            "PSETEX", 4, .string, [.write], keys: .one, replaces: true, "Stores a value with a TTL in milliseconds.",
             setex(.milliseconds, "psetex")),
-        Command("SETNX", 3, .string, [.write, .fast], keys: .one, "Stores a value if the key has none.", .keys(setnx)),
+        Command("SETNX", 3, .string, [.write, .fast], keys: .one, "Stores a value unless the key exists.", .keys(setnx)),
         Command(
             "GETSET", 3, .string, [.write, .fast], keys: .one, replaces: true, "Stores a value and returns the old one.", .keys(getset)),
         Command("GETDEL", 2, .string, [.write, .fast], keys: .one, "Removes a key and returns its value.", .keys(getdel)),
         Command(
-            "GETEX", -2, .string, [.write, .fast], keys: .one, "The value of a key, whose expiry changes: EX, PX, EXAT, PXAT, PERSIST.",
+            "GETEX", -2, .string, [.write, .fast], keys: .one, "Returns a value and sets its expiry: EX, PX, EXAT, PXAT or PERSIST.",
             .keys(getex)),
-        Command("MGET", -2, .string, [.readonly, .fast], keys: .all, "The values of several keys.", .keys(mget)),
+        Command("MGET", -2, .string, [.readonly, .fast], keys: .all, "Returns the values of several keys.", .keys(mget)),
         Command("MSET", -3, .string, [.write], keys: .pairs, replaces: true, "Stores several values.", .keys(mset)),
-        Command("INCR", 2, .string, [.write, .fast], keys: .one, "Adds one to a number.", .keys(incr)),
-        Command("DECR", 2, .string, [.write, .fast], keys: .one, "Takes one from a number.", .keys(decr)),
-        Command("INCRBY", 3, .string, [.write, .fast], keys: .one, "Adds to a number.", .keys(incrby)),
-        Command("DECRBY", 3, .string, [.write, .fast], keys: .one, "Takes from a number.", .keys(decrby)),
-        Command("APPEND", 3, .string, [.write, .fast], keys: .one, "Adds to the end of a value.", .keys(append)),
-        Command("INCRBYFLOAT", 3, .string, [.write, .fast], keys: .one, "Adds a decimal number.", .keys(incrbyfloat)),
-        Command("STRLEN", 2, .string, [.readonly, .fast], keys: .one, "The length of a value.", .keys(strlen)),
-        Command("GETRANGE", 4, .string, [.readonly], keys: .one, "A part of a value; counted from its end if negative.", .keys(getrange)),
-        Command("SUBSTR", 4, .string, [.readonly], keys: .one, "As GETRANGE.", .keys(getrange)),
-        Command("SETRANGE", 4, .string, [.write], keys: .one, "Writes over a part of a value.", .keys(setrange)),
+        Command("INCR", 2, .string, [.write, .fast], keys: .one, "Increments an integer by one.", .keys(incr)),
+        Command("DECR", 2, .string, [.write, .fast], keys: .one, "Decrements an integer by one.", .keys(decr)),
+        Command("INCRBY", 3, .string, [.write, .fast], keys: .one, "Increments an integer by an amount.", .keys(incrby)),
+        Command("DECRBY", 3, .string, [.write, .fast], keys: .one, "Decrements an integer by an amount.", .keys(decrby)),
+        Command("APPEND", 3, .string, [.write, .fast], keys: .one, "Appends to a value.", .keys(append)),
+        Command("INCRBYFLOAT", 3, .string, [.write, .fast], keys: .one, "Increments a floating-point number.", .keys(incrbyfloat)),
+        Command("STRLEN", 2, .string, [.readonly, .fast], keys: .one, "Returns the length of a value.", .keys(strlen)),
+        Command(
+            "GETRANGE", 4, .string, [.readonly], keys: .one, "Returns a substring. Negative offsets count from the end.", .keys(getrange)),
+        Command("SUBSTR", 4, .string, [.readonly], keys: .one, "Same as GETRANGE.", .keys(getrange)),
+        Command("SETRANGE", 4, .string, [.write], keys: .one, "Overwrites part of a value.", .keys(setrange)),
         Command("MSETNX", -3, .string, [.write], keys: .pairs, "Stores several values if none of the keys exists.", .work(msetnx)),
     ]
 

@@ -1,12 +1,12 @@
 extension Command {
     static let transactions: [Command] = [
-        Command("MULTI", 1, .transactions, [.fast], "Collects the commands that follow.", .multi),
-        Command("EXEC", 1, .transactions, [], "Runs the collected commands atomically.", .exec),
-        Command("DISCARD", 1, .transactions, [.fast], "Forgets the collected commands.", .discard),
+        Command("MULTI", 1, .transactions, [.fast], "Starts a transaction.", .multi),
+        Command("EXEC", 1, .transactions, [], "Runs the queued commands atomically.", .exec),
+        Command("DISCARD", 1, .transactions, [.fast], "Discards the queued commands.", .discard),
         Command(
-            "WATCH", -2, .transactions, [.fast], keys: .all, "The next EXEC does nothing if one of the keys has been written by then.",
+            "WATCH", -2, .transactions, [.fast], keys: .all, "Aborts the next EXEC if any of the keys is written before it.",
             .work(watch)),
-        Command("UNWATCH", 1, .transactions, [.fast], "Forgets the keys of WATCH.", .session(unwatch)),
+        Command("UNWATCH", 1, .transactions, [.fast], "Stops watching all keys.", .session(unwatch)),
     ]
 
     private static func watch(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {

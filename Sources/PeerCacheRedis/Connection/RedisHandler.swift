@@ -261,7 +261,7 @@ final class RedisHandler: ChannelInboundHandler {
             }
         }
         guard isStarted == nil else { return }
-        let refusal = Reply.error("TRYAGAIN the server has too much to do, or is stopping")
+        let refusal = Reply.error("TRYAGAIN the server is overloaded or stopping")
         finish(numbers, numbers.map { _ in refusal }, byteCount, context)
     }
 

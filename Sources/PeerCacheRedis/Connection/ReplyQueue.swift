@@ -84,7 +84,7 @@ struct ReplyQueue {
 extension Reply {
     /// The size limit for a reply. Replies are built in one buffer, and a short command can request a large value thousands of times.
     static let bytesMax = 64 << 20
-    static let tooLong = Reply.error("ERR the reply would have more than \(bytesMax) bytes: ask for less at once")
+    static let tooLong = Reply.error("ERR the reply would exceed \(bytesMax) bytes. Request less data at a time")
 
     var limited: Reply { byteCount > Self.bytesMax ? .tooLong : self }
 

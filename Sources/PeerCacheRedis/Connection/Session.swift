@@ -127,7 +127,7 @@ extension Session {
     /// removed, because some programs ignore the error and would keep reading the stale value.
     private mutating func refuseMissing(_ arguments: Arguments, _ command: Command, _ server: RedisServer) -> Work? {
         guard let index = (0..<arguments.count).first(where: { arguments.isMissing($0) }) else { return nil }
-        let error = CommandError("ERR an argument has \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")
+        let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimit)")
         let keys = command.keys.indices(count: arguments.count).filter { !arguments.isMissing($0) }
         guard command.replaces, !keys.isEmpty, transaction == nil else { return refuse(error) }
         let drop = KeyOperation.change { state throws(CommandError) -> Reply in
@@ -143,9 +143,9 @@ extension CommandError {
 
     init(_ problem: Arguments.Problem) {
         switch problem {
-        case .tooManyArguments: self.init("ERR the command has too many arguments: send several with fewer")
-        case .tooLong: self.init("ERR the command is too long: send several with fewer arguments")
-        case .noRoom: self.init("TRYAGAIN clients are sending more at once than this server has room for")
+        case .tooManyArguments: self.init("ERR the command has too many arguments. Split it into smaller commands")
+        case .tooLong: self.init("ERR the command is too long. Split it into smaller commands")
+        case .noRoom: self.init("TRYAGAIN the server's input buffers are full")
         }
     }
 }

@@ -59,7 +59,7 @@ struct KeyState {
         replace(value)
     }
 
-    private func tooLong(_ count: Int) -> CommandError { CommandError("ERR the value would have \(count) bytes; \(limits.valueLimit)") }
+    private func tooLong(_ count: Int) -> CommandError { CommandError("ERR the value would be \(count) bytes; \(limits.valueLimit)") }
 
     mutating func expire(after ttl: Duration) { if let value { store(value, ttl: ttl) } }
 

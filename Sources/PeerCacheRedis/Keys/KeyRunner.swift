@@ -215,7 +215,7 @@ struct KeyRunner: Sendable {
                 bytes += replies[index]?.byteCount ?? 0
                 guard bytes <= limits.replyBytesMax else {
                     let error = Reply.error(
-                        "ERR the values have more than \(limits.replyBytesMax) bytes together: ask for fewer keys at once")
+                        "ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
                     for index in open { replies[index] = error }
                     return
                 }
@@ -320,13 +320,13 @@ private final class ReplyBytes: Sendable {
 
 extension CommandError {
     static func keyTooLong(_ key: [UInt8], _ limits: ServerLimits) -> CommandError {
-        CommandError("ERR the key has \(key.count) bytes; PeerCache takes keys of up to \(limits.keyBytesMax)")
+        CommandError("ERR the key is \(key.count) bytes; the limit is \(limits.keyBytesMax)")
     }
 
     /// Converts a cache error to a Redis error. The code is `TRYAGAIN` if nothing has changed and a retry may succeed.
     init(_ error: any Error) {
         if error is LockedKeys.TooLarge {
-            self.init("ERR the values of the keys have more than \(Reply.bytesMax) bytes together: use fewer keys at once")
+            self.init("ERR the values exceed \(Reply.bytesMax) bytes in total. Use fewer keys at a time")
             return
         }
         guard let error = error as? PeerCacheError else {

@@ -107,7 +107,7 @@ package struct RespParser: Sendable {
             case .argument(let count):
                 guard input.readableBytes - position >= count + 2 else { return false }
                 guard input.getInteger(at: input.readerIndex + position + count, as: UInt16.self) == 0x0D0A else {
-                    throw ProtocolError(reason: "expected the end of a bulk string behind its \(count) bytes")
+                    throw ProtocolError(reason: "expected CRLF after a bulk string of \(count) bytes")
                 }
                 command.places.append(.init(start: position, count: count))
                 position += count + 2

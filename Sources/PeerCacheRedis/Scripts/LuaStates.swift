@@ -53,7 +53,7 @@ final class LuaStates: Sendable {
         _ script: Script, keys: [[UInt8]], arguments: [ByteBuffer], within time: Duration, onlyCompiles: Bool = false,
         _ commands: (Arguments) -> Reply?
     ) -> End {
-        guard let state = idle.withLock({ $0.popLast() }) ?? State() else { return .failed("ERR no memory for a script") }
+        guard let state = idle.withLock({ $0.popLast() }) ?? State() else { return .failed("ERR not enough memory to run the script") }
         defer {
             if peercache_script_engine_bytes(state.engine) <= Self.bytesKept {
                 idle.withLock { if $0.count < Self.idleMax { $0.append(state) } }

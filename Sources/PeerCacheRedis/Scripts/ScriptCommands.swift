@@ -2,11 +2,11 @@ internal import NIOCore
 
 extension Command {
     static let scripting: [Command] = [
-        Command("EVAL", -3, .scripting, [.write], "Runs a script; see below.", .work(eval)),
-        Command("EVALSHA", -3, .scripting, [.write], "As EVAL, by the script's SHA-1.", .work(evalsha)),
-        Command("EVAL_RO", -3, .scripting, [.readonly], "As EVAL, for a script that only reads.", .work(eval)),
-        Command("EVALSHA_RO", -3, .scripting, [.readonly], "As EVALSHA, for a script that only reads.", .work(evalsha)),
-        Command("SCRIPT", -2, .scripting, [], "LOAD, EXISTS and FLUSH: scripts for EVALSHA.", .work(script)),
+        Command("EVAL", -3, .scripting, [.write], "Runs a Lua script.", .work(eval)),
+        Command("EVALSHA", -3, .scripting, [.write], "Runs a cached script by its SHA-1 digest.", .work(evalsha)),
+        Command("EVAL_RO", -3, .scripting, [.readonly], "Runs a read-only script.", .work(eval)),
+        Command("EVALSHA_RO", -3, .scripting, [.readonly], "Runs a cached read-only script by its SHA-1 digest.", .work(evalsha)),
+        Command("SCRIPT", -2, .scripting, [], "Manages the script cache. Supports LOAD, EXISTS and FLUSH.", .work(script)),
     ]
 
     private static func eval(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
@@ -72,7 +72,7 @@ extension Command {
             return .reply(.ok)
         // Scripts have a short time limit, so there is never a need to kill one.
         case ("KILL", 2): throw CommandError("NOTBUSY No scripts in execution right now.")
-        case ("DEBUG", _): throw CommandError("NOTSUPPORTED PeerCache has no debugger for scripts")
+        case ("DEBUG", _): throw CommandError("NOTSUPPORTED PeerCache does not support script debugging")
         default: return .reply(try help(arguments, "LOAD script", "EXISTS digest [digest …]", "FLUSH [ASYNC|SYNC]", "KILL"))
         }
     }
@@ -80,5 +80,5 @@ extension Command {
 
 extension CommandError {
     static let unknownScript = CommandError(
-        "NOTSUPPORTED PeerCache was built without the trait Lua, and runs only the scripts of the cache libraries that its manual names")
+        "NOTSUPPORTED PeerCache was built without the Lua trait, so it runs only the cache library scripts listed in its manual")
 }

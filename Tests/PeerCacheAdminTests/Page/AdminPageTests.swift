@@ -182,8 +182,8 @@ import PeerCacheTestTraits
 
     @Test func peersAreListedInNameOrder() throws {
         let page = AdminPage(ClusterFixture.fifty.status, now: "").overview.text
-        let places = try (1...50).map { try #require(page.range(of: "<bdi>web-\($0)</bdi>")).lowerBound }
-        #expect(places == places.sorted())
+        let positions = try (1...50).map { try #require(page.range(of: "<bdi>web-\($0)</bdi>")).lowerBound }
+        #expect(positions == positions.sorted())
     }
 
     @Test func unresponsivePeerHasAPage() throws {
@@ -213,8 +213,8 @@ import PeerCacheTestTraits
         var status = ClusterFixture.three.status
         for (index, name) in ["shop-10", "shop-9", "shop-2"].enumerated() { status.members[index].name = name }
         let text = AdminPage(status, now: "").overview.text
-        let places = try ["shop-2<", "shop-9<", "shop-10<"].map { try #require(text.firstRange(of: ">" + $0)).lowerBound }
-        #expect(places == places.sorted())
+        let positions = try ["shop-2<", "shop-9<", "shop-10<"].map { try #require(text.firstRange(of: ">" + $0)).lowerBound }
+        #expect(positions == positions.sorted())
     }
 
     @Test func longNamesAreShortenedToDistinctSuffixes() {

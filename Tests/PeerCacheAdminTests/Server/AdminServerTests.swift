@@ -14,8 +14,8 @@ import PeerCacheTestTraits
 @Suite(.realTime, .timeLimit(.minutes(2))) struct AdminServerTests {
     private static let token = "a token of the tests"
 
-    private func expect(_ status: Int, _ answer: String, sourceLocation: SourceLocation = #_sourceLocation) {
-        #expect(answer.hasPrefix("HTTP/1.1 \(status) "), sourceLocation: sourceLocation)
+    private func expect(_ status: Int, _ response: String, sourceLocation: SourceLocation = #_sourceLocation) {
+        #expect(response.hasPrefix("HTTP/1.1 \(status) "), sourceLocation: sourceLocation)
     }
 
     private func withAdmin(
@@ -37,16 +37,17 @@ import PeerCacheTestTraits
     @Test func probesNeedNoTokenAndRevealOnlyTheStatus() async throws {
         try await withAdmin(token: Self.token.replacing(" ", with: "-")) { _, port in
             for path in ["/healthz", "/readyz"] {
-                let answer = try await RawRequest.ask(port, "GET \(path) HTTP/1.1\r\nHost: pod.example\r\n\r\n")
-                #expect(answer.hasPrefix("HTTP/1.1 200"))
-                #expect(["ok\n", "ready\n"].contains { answer.hasSuffix("\r\n\r\n" + $0) })
+                let response = try await RawRequest.ask(port, "GET \(path) HTTP/1.1\r\nHost: pod.example\r\n\r\n")
+                #expect(response.hasPrefix("HTTP/1.1 200"))
+                #expect(["ok\n", "ready\n"].contains { response.hasSuffix("\r\n\r\n" + $0) })
             }
             for path in ["/", "/metrics", "/key", "/peers/1", "/nothing"] {
-                let answer = try await RawRequest.get(port, path)
-                #expect(answer.hasPrefix("HTTP/1.1 401") && answer.contains("WWW-Authenticate: Basic") && !answer.contains("peercache_"))
+                let response = try await RawRequest.get(port, path)
+                #expect(
+                    response.hasPrefix("HTTP/1.1 401") && response.contains("WWW-Authenticate: Basic") && !response.contains("peercache_"))
             }
-            let answer = try await RawRequest.get(port, "/metrics", headers: "Authorization: Bearer a-token-of-the-tests\r\n")
-            #expect(answer.hasPrefix("HTTP/1.1 200") && answer.contains("peercache_ready"))
+            let response = try await RawRequest.get(port, "/metrics", headers: "Authorization: Bearer a-token-of-the-tests\r\n")
+            #expect(response.hasPrefix("HTTP/1.1 200") && response.contains("peercache_ready"))
         }
     }
 
@@ -64,8 +65,8 @@ import PeerCacheTestTraits
 
     @Test func unknownHostIsRejected() async throws {
         try await withAdmin { _, port in
-            let answer = try await RawRequest.ask(port, "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n")
-            #expect(answer.hasPrefix("HTTP/1.1 421"))
+            let response = try await RawRequest.ask(port, "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n")
+            #expect(response.hasPrefix("HTTP/1.1 421"))
         }
     }
 
@@ -169,12 +170,12 @@ import PeerCacheTestTraits
                 }
                 let probe = try RawRequest(port: port)
                 probe.send("GET /healthz HTTP/1.1\r\n\r\n")
-                let answer = try probe.readAll()
-                #expect(answer.hasPrefix("HTTP/1.1 200"))
+                let response = try probe.readAll()
+                #expect(response.hasPrefix("HTTP/1.1 200"))
                 // The server closes them all: the oldest because of the connection limit, and the rest because they time out.
                 for connection in idle {
-                    let answer = try connection.readAll()
-                    #expect(answer.isEmpty)
+                    let response = try connection.readAll()
+                    #expect(response.isEmpty)
                 }
             }
         }
@@ -188,7 +189,7 @@ import PeerCacheTestTraits
                     connection.send("GET /healthz HTTP/1.1\r\n\r\n")
                     return (connection, try connection.readAll())
                 }
-                for (_, answer) in answered { #expect(answer.hasPrefix("HTTP/1.1 200")) }
+                for (_, response) in answered { #expect(response.hasPrefix("HTTP/1.1 200")) }
             }
         }
     }
@@ -256,11 +257,11 @@ import PeerCacheTestTraits
             (status.caches[index].bytes, status.caches[index].entries, status.caches[index].reads) = (.max, .min, [.max, .max])
         }
         for index in status.hotKeys.indices { (status.hotKeys[index].share, status.hotKeys[index].readsPerSecond) = (1e300, -1e300) }
-        let answers = [
+        let payloads = [
             [UInt8](try JSONEncoder().encode(status)), Array("{}".utf8), Array(repeating: UInt8(ascii: "["), count: 100_000), [],
         ]
         try await withAdmin { peers, port in
-            for bytes in answers {
+            for bytes in payloads {
                 try await ScriptedPeer.join(
                     peers[0], weight: 0,
                     answer: { request, connection in

@@ -206,8 +206,8 @@ import PeerCacheTestTraits
 
     @Test func unsupportedCommandsAndHTTPRequestsAreRejected() throws {
         try check([
-            "XADD s a": "-NOTSUPPORTED PeerCache has no streams|",
-            "MIGRATE a 1 k 0 1": "-NOTSUPPORTED PeerCache has no form of values to move them by|",
+            "XADD s a": "-NOTSUPPORTED PeerCache does not support streams|",
+            "MIGRATE a 1 k 0 1": "-NOTSUPPORTED PeerCache does not support dumping, restoring or migrating keys|",
             "CLUSTER SLOTS": "-ERR This instance has cluster support disabled|",
             "FOO a b": "-ERR unknown command 'FOO', with args beginning with: 'a' 'b' |",
             "EVALSHA 00 0": "-NOSCRIPT No matching script. Please use EVAL.|",
@@ -240,11 +240,11 @@ import PeerCacheTestTraits
         #expect(try conversation.ask("SET k v") == "+OK|")
         #expect(
             try conversation.ask(["SET", "k", long])
-                == "-ERR an argument has \(long.utf8.count) bytes; the limit is 65536|")
+                == "-ERR an argument is \(long.utf8.count) bytes; the limit is 65536|")
         #expect(try conversation.ask("GET k") == "$-1|")
         let key = String(repeating: "k", count: 1025)
         #expect(try conversation.ask(["GET", key]) == "$-1|")
-        #expect(try conversation.ask(["SET", key, "v"]) == "-ERR the key has 1025 bytes; PeerCache takes keys of up to 1024|")
+        #expect(try conversation.ask(["SET", key, "v"]) == "-ERR the key is 1025 bytes; the limit is 1024|")
         #expect(
             try conversation.ask(["MGET"] + [String](repeating: "k", count: 100_000)).hasPrefix("-ERR the command has too many arguments"))
         #expect(try conversation.ask("PING") == "+PONG|")
@@ -258,12 +258,12 @@ import PeerCacheTestTraits
         for (command, life) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
-            #expect(refusal.hasPrefix("-ERR the value would have 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
+            #expect(refusal.hasPrefix("-ERR the value would be 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
             // Check with `TTL`, because a large collection is read in a task, which `Conversation` does not wait for.
             #expect(try conversation.ask(life) == ":-1|")
         }
         #expect(try conversation.ask(["HSET", "h", "a", one]) == ":1|")
-        #expect(try conversation.ask(["HSET", "h", "b", one]).hasPrefix("-ERR the value would have 80"))
+        #expect(try conversation.ask(["HSET", "h", "b", one]).hasPrefix("-ERR the value would be 80"))
         #expect(try conversation.ask("EXISTS h") == ":0|")
     }
 

@@ -59,7 +59,7 @@ import PeerCacheTestTraits
             "return redis.call('hset', KEYS[1], 'f', 1)":
                 "-WRONGTYPE Operation against a key holding the wrong kind of value script: \(Script.digest("return redis.call('hset', KEYS[1], 'f', 1)".utf8)), on @user_script:1.|",
             "return redis.pcall('hset', KEYS[1], 'f', 1)": "-WRONGTYPE Operation against a key holding the wrong kind of value|",
-            "return redis.pcall('xadd', KEYS[1], 1)": "-NOTSUPPORTED PeerCache has no streams|",
+            "return redis.pcall('xadd', KEYS[1], 1)": "-NOTSUPPORTED PeerCache does not support streams|",
             "return redis.pcall('get')": "-ERR Wrong number of args calling Redis command from script|",
             "return redis.pcall('keys', '*')": "-ERR This Redis command is not allowed from script|",
             // Writes that precede an error are kept.

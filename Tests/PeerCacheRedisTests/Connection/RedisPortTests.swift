@@ -187,7 +187,7 @@ import PeerCacheTestTraits
                 return "no error"
             } catch { return "\(error)" }
         }
-        #expect(message { try RedisPort(peer, host: "0.0.0.0") }.contains("password is not set, while host \"0.0.0.0\" is not a loopback"))
+        #expect(message { try RedisPort(peer, host: "0.0.0.0") }.contains("password is not set, but host \"0.0.0.0\" is not a loopback"))
         #expect(message { try RedisPort(peer, password: "short") }.contains("password is 5 bytes long; use 16...512 bytes"))
         #expect(message { try RedisPort(peer, port: 70_000) }.contains("port is 70000"))
         #expect(message { try RedisPort(peer, databases: []) }.contains("databases"))

@@ -80,7 +80,7 @@ import PeerCacheTestTraits
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil, limits: limits)
         try await withMemoryPort(server) { client in
             try await client.check([
-                "SET k 0123456789": "+OK|", "MGET k k k": "-ERR the values have more than 25 bytes together: ask for fewer keys at once|",
+                "SET k 0123456789": "+OK|", "MGET k k k": "-ERR the values exceed 25 bytes in total. Request fewer keys at a time|",
             ])
         }
     }
@@ -143,7 +143,7 @@ import PeerCacheTestTraits
             try await client.check([
                 "SET k \(long)": "+OK|", "APPEND k \(long)": "-ERR too long|", "EXISTS k": ":0|", "RPUSH l a": ":1|",
                 "RPUSH l \(long)": "-ERR too long|", "LLEN l": ":1|", "SET k \(long)": "+OK|", "WATCH k": "+OK|", "MULTI": "+OK|",
-                "APPEND k \(long)": "+QUEUED|", "EXEC": "*1|-ERR the value would have 60 bytes; the limit of the key's owner is 40|",
+                "APPEND k \(long)": "+QUEUED|", "EXEC": "*1|-ERR the value would be 60 bytes; the limit of the key's owner is 40|",
                 "EXISTS k": ":0|",
             ])
         }
@@ -245,7 +245,7 @@ import PeerCacheTestTraits
     @Test func configAndInfoDescribeServer() async throws {
         try await withMemoryPort { client in
             try await client.expect(
-                "CONFIG SET a b", .error("ERR PeerCache is configured by the program that runs it: of CONFIG there is only GET"))
+                "CONFIG SET a b", .error("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it"))
             try await client.expect("CONFIG GET databases", .list([.string("databases"), .string("2")]))
             guard case .bytes(let info) = try await client.ask("INFO server replication") else {
                 Issue.record("no text")

@@ -49,7 +49,7 @@ import PeerCacheTestTraits
         #expect(parse("*1\r\n:1\r\n") == ["error: expected '$', got ':'"])
         #expect(parse("*1\r\n$-1\r\n") == ["error: invalid bulk length"])
         #expect(parse("*1\r\n$999999999\r\n") == ["error: invalid bulk length"])
-        #expect(parse("*1\r\n$2\r\nPING\r\n") == ["error: expected the end of a bulk string behind its 2 bytes"])
+        #expect(parse("*1\r\n$2\r\nPING\r\n") == ["error: expected CRLF after a bulk string of 2 bytes"])
     }
 
     /// Oversized input is read to its end and discarded, and the next command is parsed normally.
