@@ -68,9 +68,9 @@ import PeerCacheTestTraits
             let key = caches[0].core.key(1.keyBytes)
             try await caches[0].set(1, "old")
             let owner = try #require(peers[0].cluster.table.routing.owner(key.hash))
-            let asker = try #require(caches.first { $0.core.cluster.me != owner }).core, stamp = asker.cluster.mint(above: .zero)
-            let message = asker.message(.removeOlder(than: stamp), key: key.bytes)
-            #expect(await asker.cluster.call(owner, message, patience: Patience(.seconds(5))).status == .ok)
+            let sender = try #require(caches.first { $0.core.cluster.me != owner }).core, stamp = sender.cluster.mint(above: .zero)
+            let message = sender.message(.removeOlder(than: stamp), key: key.bytes)
+            #expect(await sender.cluster.call(owner, message, patience: Patience(.seconds(5))).status == .ok)
             #expect(caches.first { $0.core.cluster.me == owner }?.core.held(key) == nil)
         }
     }
@@ -160,7 +160,7 @@ import PeerCacheTestTraits
     /// watermark.
     @Test func aVoterThatMissedWritesIsRepaired() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            let cores = caches.map(\.core), late = cores[2]
+            let cores = caches.map(\.core), lagging = cores[2]
             let hashes = (0..<40).map { cores[0].hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
                 let stamp = peers[0].cluster.mint(above: .zero)
@@ -168,17 +168,17 @@ import PeerCacheTestTraits
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
                     _ = core.key(key.keyBytes).withView { key in content.withView { core.apply($0, to: key, stamp: stamp) } }
                 }
-                if key.isMultiple(of: 4) { late.store.raiseFloor(of: BucketIndex(hash: hash), to: stamp) }
+                if key.isMultiple(of: 4) { lagging.store.raiseFloor(of: BucketIndex(hash: hash), to: stamp) }
                 peers[key % 2].engine.replicator.missed(hash, by: peers[2].cluster.me)
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
-            func isHeld(_ key: Int) -> Bool { late.held(late.key(key.keyBytes)) != nil }
+            func isHeld(_ key: Int) -> Bool { lagging.held(lagging.key(key.keyBytes)) != nil }
             try await eventually("the voter is repaired") {
                 hashes.indices.allSatisfy { isHeld($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
             }
             for key in stride(from: 0, to: 40, by: 4) { #expect(!isHeld(key)) }
             #expect(peers.prefix(2).reduce(0) { $0 + $1.cluster.counters.value(.bucketsRepaired) } > 0)
-            #expect(late.counters.value(.served) == 0)
+            #expect(lagging.counters.value(.served) == 0)
         }
     }
 

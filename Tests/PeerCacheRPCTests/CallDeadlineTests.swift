@@ -260,14 +260,14 @@ import PeerCacheTestTraits
             if request.kind == .lock { Self.grantLock(to: request.id, on: connection) }
             return request.kind == .lock
         } _: { _, cache, owner in
-            let locked = try await lock(cache, thenSpend: .seconds(2)), patience = Patience(.seconds(60))
+            let locked = try await lock(cache, thenSpend: .seconds(2)), timeout = Patience(.seconds(60))
             do {
                 defer { stall.signal() }
                 // This call returns when the connection has declared the owner unresponsive.
-                _ = await cache.core.cluster.call(owner.id, cache.core.message(.inspect), patience: patience, leavesSilent: true)
+                _ = await cache.core.cluster.call(owner.id, cache.core.message(.inspect), patience: timeout, leavesSilent: true)
                 try await expectBothAttemptsToFail(locked)
             }
-            _ = await cache.core.cluster.call(owner.id, Message(.readClock), patience: patience)
+            _ = await cache.core.cluster.call(owner.id, Message(.readClock), patience: timeout)
             #expect(owner.count(of: .change) + owner.count(of: .look) == 0)
         }
     }

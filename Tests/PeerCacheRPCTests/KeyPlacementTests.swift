@@ -24,7 +24,7 @@ import PeerCacheTestTraits
             PlacementMember(id: PeerID(high: number, low: number), weight: Int(1 + number % 2), zone: number < 3 ? "a" : "b")
         }
         let placement = try Placement.build(members: members, digest: 1, ranks: 3)
-        let holders = (0..<Slot.count).compactMap(Slot.init(index:)).flatMap { placement.peerIndices(of: $0, copies: 3).map(UInt8.init) }
-        #expect(holders.withUnsafeBytes { publicHash($0) } == 5629353883286472810)
+        let replicas = (0..<Slot.count).compactMap(Slot.init(index:)).flatMap { placement.peerIndices(of: $0, copies: 3).map(UInt8.init) }
+        #expect(replicas.withUnsafeBytes { publicHash($0) } == 5629353883286472810)
     }
 }

@@ -40,13 +40,13 @@ import PeerCacheTestTraits
 
     @Test func cancelledPeerReleasesItsPortAndAnnouncesItsDeparture() async throws {
         try await withCluster(of: 1) { peers in
-            let was = Lock((port: 0, id: ""))
+            let endpoint = Lock((port: 0, id: ""))
             try await runAlone(testConfiguration(seeds: [try #require(peers[0].address)])) { peer in
                 try await eventually("the second peer has joined") { peers[0].snapshot().memberCount == 2 }
                 let port = try #require(peer.address?.split(separator: ":").last.flatMap { Int($0) })
-                was.withLock { $0 = (port, peer.id) }
+                endpoint.withLock { $0 = (port, peer.id) }
             }
-            let (port, id) = was.withLock { $0 }
+            let (port, id) = endpoint.withLock { $0 }
             #expect(throws: RawRequest.Failed.self) { try RawRequest(port: port) }
             // The status would be "dead" if the connection had closed before the peer announced its departure.
             try await eventually("the second peer has left") { peers[0].snapshot().members.first { $0.id == id }?.status == "left" }

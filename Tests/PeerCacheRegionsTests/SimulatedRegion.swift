@@ -157,12 +157,12 @@ struct SimulatedRegion {
 
     /// Models ``Regions/leave(_:)``.
     private mutating func leave(_ index: Int) {
-        let gone = peers[index]
+        let leaving = peers[index]
         change { $0.peers.remove(at: index) }
-        var untold = gone.ledger.buckets
-        untold.formUnion(gone.debt.all)
-        if isLate(gone) { untold.formUnion(gone.recent.buckets) }
-        for other in peers.indices { peers[other].debt.owe(untold, at: now) }
+        var unsent = leaving.ledger.buckets
+        unsent.formUnion(leaving.debt.all)
+        if isLate(leaving) { unsent.formUnion(leaving.recent.buckets) }
+        for other in peers.indices { peers[other].debt.owe(unsent, at: now) }
     }
 
     private func isLate(_ peer: Peer) -> Bool {
@@ -193,15 +193,15 @@ struct SimulatedRegion {
 
     private mutating func tick(_ index: Int) {
         peers[index].recent.tick(at: now, isHeld: isLate(peers[index]))
-        if var telling = peers[index].telling {
-            if !telling.hasArrived, now >= telling.arrivesAt, cutSince == nil {
-                telling.hasArrived = true
-                arrive(telling)
+        if var transfer = peers[index].telling {
+            if !transfer.hasArrived, now >= transfer.arrivesAt, cutSince == nil {
+                transfer.hasArrived = true
+                arrive(transfer)
             }
-            peers[index].telling = telling
-            if telling.hasArrived, now >= telling.answeredAt, cutSince == nil {
+            peers[index].telling = transfer
+            if transfer.hasArrived, now >= transfer.answeredAt, cutSince == nil {
                 let length = min(lastCut.length, BucketDebt.lateMax), backlog = now < lastCut.ended + length ? length : 0
-                if let batch = telling.batch {
+                if let batch = transfer.batch {
                     _ = peers[index].ledger.told(batch)
                     let late = max(backlog, batch.oldest.map { now - Int64($0.milliseconds) } ?? 0)
                     if late > 2_000 { peers[index].debt.tellAgain(batch.buckets, late: late, lag: lag, at: now) }
@@ -209,8 +209,8 @@ struct SimulatedRegion {
                     peers[index].debt.told(at: now, lag: max(lag, backlog))
                 }
                 peers[index].telling = nil
-            } else if now >= telling.endsAt {
-                if let batch = telling.batch { peers[index].ledger.putBack(batch) } else { peers[index].debt.putBack(at: now) }
+            } else if now >= transfer.endsAt {
+                if let batch = transfer.batch { peers[index].ledger.putBack(batch) } else { peers[index].debt.putBack(at: now) }
                 peers[index].telling = nil
             } else {
                 return
@@ -229,12 +229,12 @@ struct SimulatedRegion {
 
     // MARK: Remote region
 
-    private mutating func arrive(_ telling: Telling) {
-        if let batch = telling.batch {
+    private mutating func arrive(_ transfer: Telling) {
+        if let batch = transfer.batch {
             for key in 0..<Self.keys where !batch.floors.isEmpty || batch.changes.contains(where: { $0.key.bytes == [UInt8(key)] }) {
                 (held[key], removedAt[key]) = (nil, now)
             }
-        } else if let buckets = telling.buckets {
+        } else if let buckets = transfer.buckets {
             let dropped = Set(buckets.buckets)  // The set is never iterated, so its order cannot affect determinism.
             for key in 0..<Self.keys where dropped.contains(BucketIndex(hash: hashes[key])) { held[key] = nil }
         }

@@ -81,8 +81,8 @@ struct SimulatedValues {
             }
             // Once writes stop, every cached value must be the latest, and a final uncontended write must reach both regions.
             pass(80_000)
-            let alone = Int.random(in: 0..<Self.keys, using: &random)
-            write(alone, in: Int.random(in: regions.indices, using: &random))
+            let uncontendedKey = Int.random(in: 0..<Self.keys, using: &random)
+            write(uncontendedKey, in: Int.random(in: regions.indices, using: &random))
             pass(80_000)
             for (number, region) in regions.enumerated() {
                 for key in 0..<Self.keys {
@@ -90,7 +90,7 @@ struct SimulatedValues {
                     if let version, version < rows[key] {
                         return "region \(number) has version \(version) of key \(key), but the latest is \(rows[key])"
                     }
-                    if key == alone, version == nil, losses == 0, slowest < 100 { return "region \(number) never got key \(key)" }
+                    if key == uncontendedKey, version == nil, losses == 0, slowest < 100 { return "region \(number) never got key \(key)" }
                 }
             }
         }
@@ -165,9 +165,11 @@ struct SimulatedValues {
     private mutating func isLost() -> Bool { Double.random(in: 0..<1, using: &random) < losses }
 
     private mutating func send(_ way: Way, _ request: Request, after before: RegionAnswer = .none, asks: Int = 0) {
-        let there = now + delay(), back = there + delay(), isThere = !isLost()
-        let isAnswered = isThere && !isLost() && back - now < Self.patience
-        if isThere { events.append((there, .arrives(way, request, after: before, asks: asks, answeredAt: isAnswered ? back : nil))) }
+        let arrivalTime = now + delay(), responseTime = arrivalTime + delay(), isDelivered = !isLost()
+        let isAnswered = isDelivered && !isLost() && responseTime - now < Self.patience
+        if isDelivered {
+            events.append((arrivalTime, .arrives(way, request, after: before, asks: asks, answeredAt: isAnswered ? responseTime : nil)))
+        }
         if !isAnswered { events.append((now + Self.patience, .answered(way, request, .none, after: before, asks: asks))) }
     }
 

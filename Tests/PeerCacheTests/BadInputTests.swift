@@ -253,10 +253,10 @@ import PeerCacheTestTraits
             #expect(try await bytes.get(1.keyBytes) == nil)
             // The cached value survives if its version is higher than that of the rejected value.
             let rows = peers[0].cache("rows", key: Int.self, value: String.self, codec: .utf8.versioned { UInt64($0.prefix(1)) ?? 0 })
-            for (version, isLeft) in [(4, true), (6, false)] {
+            for (version, isRetained) in [(4, true), (6, false)] {
                 try await rows.set(1, "5")
                 try await expectError(.valueTooLarge) { try await rows.set(1, "\(version)\(long)") }
-                try await rows.expect(1, isLeft ? "5" : nil)
+                try await rows.expect(1, isRetained ? "5" : nil)
             }
         }
     }

@@ -41,9 +41,9 @@ import PeerCacheTestTraits
             for id in 0..<100 {
                 try await texts.set("key \(id)", "text \(id)")
                 for cache in plain {
-                    let held = try #require(try await cache.get(key(id)))
-                    #expect(String(buffer: held.value) == "text \(id)")
-                    #expect(try #require(held.ttl) > .seconds(300))
+                    let entry = try #require(try await cache.get(key(id)))
+                    #expect(String(buffer: entry.value) == "text \(id)")
+                    #expect(try #require(entry.ttl) > .seconds(300))
                 }
                 // A nil TTL means no expiry, even though the cache has a default TTL.
                 try await plain[2].set(key(id), ByteBuffer(string: "new \(id)"), ttl: nil)

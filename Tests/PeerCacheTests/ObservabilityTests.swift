@@ -57,8 +57,8 @@ import PeerCacheTestTraits
                 let after = try await caches[0].explain(id)
                 #expect(after.isHeld && after.stamp != nil && after.owner == after.replicas.first)
                 #expect(after.lastRead == (after.isOwnedHere ? .own : .peer))
-                let left = try #require(after.ttlLeftMilliseconds)
-                #expect(left > 0 && left <= 60_000)
+                let remaining = try #require(after.ttlLeftMilliseconds)
+                #expect(remaining > 0 && remaining <= 60_000)
                 #expect(peers.map(\.id).contains(after.owner ?? ""))
                 let elsewhere = try await caches[1].explain(id)
                 #expect(elsewhere.owner == after.owner && elsewhere.stamp == after.stamp)
@@ -81,17 +81,17 @@ import PeerCacheTestTraits
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(50) }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             for id in 0..<30 { try await cache.set(id, "v") }
-            try await ScriptedPeer.join(peers[0], weight: 1) { silent, _ in
+            try await ScriptedPeer.join(peers[0], weight: 1) { unresponsive, _ in
                 try await eventually("the unresponsive peer owns slots") {
-                    peers[0].snapshot().members.contains { $0.id == silent.id.description && $0.ownedSlots > 0 }
+                    peers[0].snapshot().members.contains { $0.id == unresponsive.id.description && $0.ownedSlots > 0 }
                 }
-                var isSilent = 0
+                var unansweredCount = 0
                 for id in 0..<30 {
                     let found = try await cache.explain(id)
                     #expect(found.isHeld && found.answeredBy == peers[0].id)
-                    if !found.isOwnedHere, found.description.contains("does not answer") { isSilent += 1 }
+                    if !found.isOwnedHere, found.description.contains("does not answer") { unansweredCount += 1 }
                 }
-                #expect(isSilent > 0)
+                #expect(unansweredCount > 0)
             }
         }
     }
@@ -102,10 +102,10 @@ import PeerCacheTestTraits
             _ = peers[1].cache("other", key: Int.self, value: Int.self)
             let other = peers[0].cache("other", key: Int.self, value: String.self)
             for id in 0..<30 { try? await other.set(id, "text") }
-            let warnings = log.lines.filter { $0.hasPrefix("warning another peer uses") }
+            let warnings = log.lines.filter { $0.hasPrefix("warning Another peer uses") }
             #expect(warnings.count == 1, "\(warnings)")
             // The warning names the cache and the peer that uses it.
-            let parts = ["other types", "cache\": other", peers[0].id, try #require(peers[0].address)]
+            let parts = ["different types", "cache\": other", peers[0].id, try #require(peers[0].address)]
             #expect(parts.allSatisfy { warnings.first?.contains($0) == true }, "\(warnings)")
         }
     }
@@ -127,7 +127,7 @@ import PeerCacheTestTraits
                         }
                     }
                 }
-                func warnings() -> [String] { log.lines.filter { $0.hasPrefix("warning another peer uses") } }
+                func warnings() -> [String] { log.lines.filter { $0.hasPrefix("warning Another peer uses") } }
                 try await eventually("the warning is logged") { !warnings().isEmpty }
                 #expect(warnings().count == 1, "\(warnings())")
                 #expect(["not registered here", "cache\": new", other.id.description].allSatisfy { warnings()[0].contains($0) })

@@ -11,13 +11,13 @@ private final class Heard: Sendable {
 
 @Suite(.simulated, .timeLimit(.minutes(1))) struct PeerEventTests {
     @Test func everySubscriberReceivesJoinAndLeaveEvents() async throws {
-        let heard = [Heard(), Heard()]
+        let recorders = [Heard(), Heard()]
         var id = ""
         try await withThrowingTaskGroup(of: Void.self) { group in
             let peer = try CachePeer(configuration: testConfiguration())
-            for heard in heard {
+            for recorder in recorders {
                 let events = peer.events
-                group.addTask { for await event in events { heard.events.withLock { $0.append(event) } } }
+                group.addTask { for await event in events { recorder.events.withLock { $0.append(event) } } }
             }
             let running = Task { try await peer.run() }
             defer { running.cancel() }
@@ -32,13 +32,13 @@ private final class Heard: Sendable {
             }
             try await eventually("the second peer has left") { peer.snapshot().memberCount == 1 }
             try await eventually("both subscribers have received the event") {
-                heard.allSatisfy { $0.events.withLock { $0.contains(.left(id: id)) } }
+                recorders.allSatisfy { $0.events.withLock { $0.contains(.left(id: id)) } }
             }
             running.cancel()
             _ = try? await running.value
             try await group.waitForAll()  // The streams finish when the peer stops.
         }
-        let both = heard.map { $0.events.withLock { $0 } }
+        let both = recorders.map { $0.events.withLock { $0 } }
         #expect(both[0] == both[1])
         guard case .joined(let member)? = both[0].first(where: { if case .joined = $0 { true } else { false } }) else {
             Issue.record("no joined event: \(both[0])")
@@ -50,15 +50,15 @@ private final class Heard: Sendable {
     @Test func slowSubscriberGetsASnapshotInsteadOfDroppedEvents() async {
         let broadcast = EventBroadcast()
         let slow = broadcast.subscribe(), member = PeerEvent.Member(id: "1", address: "10.0.0.1:7600", name: "", zone: "")
-        let asked = Lock(0)
+        let snapshotCount = Lock(0)
         for number in 0..<1030 {
             broadcast.send(.placementChanged(digest: UInt64(number))) {
                 _ = broadcast.subscribe()  // This would deadlock if `send` held its lock here.
-                asked.withLock { $0 += 1 }
+                snapshotCount.withLock { $0 += 1 }
                 return [member]
             }
         }
-        #expect(asked.withLock { $0 } == 1)
+        #expect(snapshotCount.withLock { $0 } == 1)
         var iterator = slow.makeAsyncIterator()
         #expect(await iterator.next() == .snapshot([member]))
         for number in 1024..<1030 { #expect(await iterator.next() == .placementChanged(digest: UInt64(number))) }

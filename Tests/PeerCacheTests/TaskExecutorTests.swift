@@ -13,8 +13,8 @@ import PeerCacheTestTraits
         let cache = peer.cache("c", key: Int.self, value: Bool.self) { _ in MultiThreadedEventLoopGroup.currentEventLoop == nil }
         try await withTaskExecutorPreference(peer.taskExecutor) {
             #expect(MultiThreadedEventLoopGroup.currentEventLoop === eventLoops.next())
-            let isElsewhere = try await cache.get(1)
-            #expect(isElsewhere == true)
+            let loaderRanOffEventLoop = try await cache.get(1)
+            #expect(loaderRanOffEventLoop == true)
             #expect(MultiThreadedEventLoopGroup.currentEventLoop === eventLoops.next())
         }
         try await eventLoops.shutdownGracefully()

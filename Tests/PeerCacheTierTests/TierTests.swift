@@ -119,8 +119,8 @@ import PeerCacheTestTraits
         try await withPeers(1, hasLoader: false) { peers, _ in
             let cache = ByteCache(peers[0], "c")
             for (key, value) in [("one", "first"), ("two", "second value"), ("gone", nil)] {
-                let held = try await cache.get(Array(key.utf8))
-                #expect(held.map { String(buffer: $0.value) } == value)
+                let entry = try await cache.get(Array(key.utf8))
+                #expect(entry.map { String(buffer: $0.value) } == value)
             }
             try await cache.set(Array("three".utf8), ByteBuffer(string: "third"), ttl: nil)
             try await expectIdle(peers)
@@ -160,9 +160,9 @@ import PeerCacheTestTraits
         try await withPeers(1, options: .init(ttl: .seconds(600), nearFor: .zero)) { peers, caches in
             try await caches[0].expect(2, nil)
             for (key, range) in [(1, 500...600), (3, 7100...7200)] {
-                let held = try await ByteCache(peers[0], "c").get(key.keyBytes)
-                let left = try #require(held?.ttl)
-                #expect(range.contains(Int(left.components.seconds) + 1), "\(key): \(left)")
+                let entry = try await ByteCache(peers[0], "c").get(key.keyBytes)
+                let remaining = try #require(entry?.ttl)
+                #expect(range.contains(Int(remaining.components.seconds) + 1), "\(key): \(remaining)")
             }
         }
     }

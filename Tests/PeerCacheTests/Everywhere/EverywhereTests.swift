@@ -79,13 +79,13 @@ import PeerCacheTestTraits
                     Set(cluster.peers.map { source.settings($0).value.version }).count == 1
                 }
             }
-            let (one, others) = (cluster.peers[0], Array(cluster.peers[1...]))
-            try await cluster.divide([one])
+            let (isolated, others) = (cluster.peers[0], Array(cluster.peers[1...]))
+            try await cluster.divide([isolated])
             source.version.store(9, ordering: .relaxed)
             try await source.settings(others[0]).reload()
-            #expect(others.allSatisfy { source.settings($0).value.version == 9 } && source.settings(one).value.version < 9)
+            #expect(others.allSatisfy { source.settings($0).value.version == 9 } && source.settings(isolated).value.version < 9)
             try await cluster.heal()
-            try await eventually("the isolated peer receives the new version") { source.settings(one).value.version == 9 }
+            try await eventually("the isolated peer receives the new version") { source.settings(isolated).value.version == 9 }
         }
     }
 
@@ -221,21 +221,21 @@ import PeerCacheTestTraits
         await withTaskGroup(of: Bool.self) { group in
             for _ in 0..<3 {
                 group.addTask { @concurrent in
-                    var last = 0, isWhole = true
+                    var last = 0, isConsistent = true
                     while !source.isDown.load(ordering: .relaxed) {
                         for _ in 0..<1000 {
                             let pair = value.value
-                            isWhole = isWhole && pair[0] == pair[1] && pair[0] >= last
+                            isConsistent = isConsistent && pair[0] == pair[1] && pair[0] >= last
                             last = pair[0]
                         }
                         await Task.yield()
                     }
-                    return isWhole
+                    return isConsistent
                 }
             }
             for _ in 0..<200 { try? await value.reload() }
             source.isDown.store(true, ordering: .relaxed)
-            for await isWhole in group { #expect(isWhole) }
+            for await isConsistent in group { #expect(isConsistent) }
         }
         #expect(value.value[0] >= 200)
     }

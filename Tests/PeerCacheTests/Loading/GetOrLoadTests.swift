@@ -55,16 +55,16 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func waiterTakesOverFromACancelledCaller(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let held = Gate(), next = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
-                let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await held.pass())" } }
-                try await eventually("the closure is running") { held.calls == 1 }
+                let blocked = Gate(), next = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
+                let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await blocked.pass())" } }
+                try await eventually("the closure is running") { blocked.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "next \(try await next.pass())" } } }
                 try await join(fixture, before + others.count)
                 first.cancel()
                 await #expect(throws: CancellationError.self) { try await first.value }
                 next.open()
                 for other in others { #expect(try await other.value == "next 1") }
-                #expect(held.calls == 1 && next.calls == 1)
+                #expect(blocked.calls == 1 && next.calls == 1)
             }
         }
     }
@@ -109,9 +109,10 @@ import PeerCacheTestTraits
     @Test func cancelledWaiterNeverRunsItsClosure() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let held = Gate(), never = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
-                let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await held.pass())" } }
-                try await eventually("the closure is running") { held.calls == 1 }
+                let blocked = Gate(), never = Gate(),
+                    before = fixture.caches.reduce(0) { $0 + Int($1.core.counters.value(.coalescedWaits)) }
+                let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await blocked.pass())" } }
+                try await eventually("the closure is running") { blocked.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "\(try await never.pass())" } } }
                 try await join(fixture, before + others.count)
                 for other in others { other.cancel() }
@@ -146,12 +147,12 @@ import PeerCacheTestTraits
                 fixture.hold("old", key + 10, since: 90)
                 #expect(try await cache.getOrLoad(key + 10) { throw Failure() } == "old")
                 fixture.hold("old", key + 20, since: 90)
-                let told = Lock<String?>(nil)
+                let previous = Lock<String?>(nil)
                 let value = try await cache.getOrLoad(key + 20) { old in
-                    told.withLock { $0 = old }
+                    previous.withLock { $0 = old }
                     return Loaded("new", ttl: .seconds(5))
                 }
-                #expect(value == "new" && told.withLock { $0 } == "old")
+                #expect(value == "new" && previous.withLock { $0 } == "old")
                 try await fixture.expect("new", key + 20)
             }
         }

@@ -44,8 +44,8 @@ import PeerCacheTestTraits
         try await withCaches(kind, CacheOptions(ttl: .seconds(3_600))) { caches, source, _ in
             source.returns(Loaded("short", ttl: .seconds(60)))
             for cache in caches { try await cache.expect(1, "short") }
-            let left = try #require(try await caches[0].explain(1).ttlLeftMilliseconds)
-            #expect(1...60_000 ~= left)
+            let remaining = try #require(try await caches[0].explain(1).ttlLeftMilliseconds)
+            #expect(1...60_000 ~= remaining)
             // The loader's TTL also applies to a cached absence.
             source.returns(Loaded(nil, ttl: .seconds(60)))
             for cache in caches { try await cache.expect(2, nil) }

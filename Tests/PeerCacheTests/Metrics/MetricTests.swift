@@ -196,7 +196,7 @@ private struct Samples {
 
     init(_ page: String) throws {
         var type = "", name = ""
-        var below: (series: String, count: Double) = ("", 0)
+        var previousBucket: (series: String, count: Double) = ("", 0)
         for line in page.split(separator: "\n", omittingEmptySubsequences: false).dropLast() {
             if let (_, help) = try /# HELP ([a-z_]+) \S.*/.wholeMatch(in: line)?.output {
                 guard names.insert(String(help)).inserted else { throw Malformed(line: "duplicate metric: \(line)") }
@@ -210,13 +210,15 @@ private struct Samples {
                 guard let number = Double(value), number >= 0, values["\(sample)\(labels ?? "")"] == nil else {
                     throw Malformed(line: String(line))
                 }
-                let isOwn = type == "histogram" ? ["_bucket", "_sum", "_count"].contains { sample == name + $0 } : sample == name
-                guard isOwn else { throw Malformed(line: String(line)) }
+                let belongsToMetric = type == "histogram" ? ["_bucket", "_sum", "_count"].contains { sample == name + $0 } : sample == name
+                guard belongsToMetric else { throw Malformed(line: String(line)) }
                 values["\(sample)\(labels ?? "")"] = number
                 guard sample.hasSuffix("_bucket"), let labels else { continue }
                 let series = labels.replacing(/le="[^"]+"/, with: "")
-                guard series != below.series || number >= below.count else { throw Malformed(line: "bucket count decreases: \(line)") }
-                below = (String(series), number)
+                guard series != previousBucket.series || number >= previousBucket.count else {
+                    throw Malformed(line: "bucket count decreases: \(line)")
+                }
+                previousBucket = (String(series), number)
             } else {
                 throw Malformed(line: String(line))
             }

@@ -30,8 +30,8 @@ import PeerCacheTestTraits
             let first = cache(peers[0], .init(copies: 3, ackedBy: 2, nearFor: .zero))
             for key in 0..<90 { try await first.set(key, "v\(key)", tags: ["t"]) }
             for key in 0..<90 { try await first.expect(key, "v\(key)") }
-            let held = peers.map { $0.snapshot().caches["c"]?.entries ?? 0 }
-            #expect(held.allSatisfy { $0 > 0 }, "\(held)")
+            let entryCounts = peers.map { $0.snapshot().caches["c"]?.entries ?? 0 }
+            #expect(entryCounts.allSatisfy { $0 > 0 }, "\(entryCounts)")
             for key in 0..<30 { try await first.remove(key) }
             for key in 30..<40 { try await first.update(key) { $0? += "!" } }
             let found = try await first.getMany(0..<90)

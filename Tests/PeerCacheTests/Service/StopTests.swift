@@ -179,11 +179,11 @@ import PeerCacheTestTraits
             }
             return CachePeer.mayHaveSuccessor(MembershipView(me: me, members: members, version: 1, digest: 0), [other])
         }
-        for gone in [MemberStatus.leaving, .left] {
-            #expect(!mayHaveSuccessor([me: .leaving, other: gone]))
-            #expect(mayHaveSuccessor([me: .leaving, other: gone, new: .alive]))
+        for departed in [MemberStatus.leaving, .left] {
+            #expect(!mayHaveSuccessor([me: .leaving, other: departed]))
+            #expect(mayHaveSuccessor([me: .leaving, other: departed, new: .alive]))
         }
-        for there in [MemberStatus.alive, .suspect, .dead] { #expect(mayHaveSuccessor([me: .leaving, other: there])) }
+        for status in [MemberStatus.alive, .suspect, .dead] { #expect(mayHaveSuccessor([me: .leaving, other: status])) }
         #expect(mayHaveSuccessor([me: .leaving]), "the outcome for a purged member is unknown")
         #expect(CachePeer.mayHaveSuccessor(nil, []))
     }
