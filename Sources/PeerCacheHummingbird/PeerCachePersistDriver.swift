@@ -35,9 +35,9 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// - Parameter expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
     /// - Throws: `PersistError.duplicate` if the key already has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
-        let bytes = try encode(value), places = try await Places(key, cache)
-        guard try await !isHeld(places.other) else { throw PersistError.duplicate }
-        try await cache.change(places.own) { held in
+        let bytes = try encode(value), storageKeys = try await Places(key, cache)
+        guard try await !isHeld(storageKeys.other) else { throw PersistError.duplicate }
+        try await cache.change(storageKeys.own) { held in
             guard held == nil else { throw PersistError.duplicate }
             return (isOver(expires) ? .keep : .store(bytes, ttl: expires), ())
         }
@@ -51,20 +51,22 @@ public struct PeerCachePersistDriver: PersistDriver {
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
         let bytes = try encode(value)
         if isOver(expires) { return try await remove(key: key) }
-        let places = try await Places(key, cache)
+        let storageKeys = try await Places(key, cache)
         if let expires {
-            if places.isPlain, try await !isHeld(places.hashed) { return try await cache.set(places.plain, bytes, ttl: expires) }
-            let hasPlain = try await isHeld(places.plain)
-            try await cache.set(places.hashed, bytes, ttl: expires)
-            if hasPlain { try await cache.remove(places.plain) }
+            if storageKeys.isPlain, try await !isHeld(storageKeys.hashed) {
+                return try await cache.set(storageKeys.plain, bytes, ttl: expires)
+            }
+            let hasPlain = try await isHeld(storageKeys.plain)
+            try await cache.set(storageKeys.hashed, bytes, ttl: expires)
+            if hasPlain { try await cache.remove(storageKeys.plain) }
             return
         }
-        for place in [places.other, places.own] {
-            if try await cache.change(place, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
+        for storageKey in [storageKeys.other, storageKeys.own] {
+            if try await cache.change(storageKey, { held in (held == nil ? .keep : .replace(bytes), held != nil) }) { return }
         }
         // Let this read throw if no replica responds, because ignoring the error could undo a logout.
-        guard try await cache.get(places.removal) == nil else { return }
-        try await cache.change(places.own) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
+        guard try await cache.get(storageKeys.removal) == nil else { return }
+        try await cache.change(storageKeys.own) { held in (held == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
     }
 
     /// Returns the value of a key, or nil if it is missing or has expired.
@@ -84,32 +86,34 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// Removes a key if it is present.
     public func remove(key: String) async throws {
         guard key.utf8.count <= Self.keyBytesMax else { return }
-        let places = try await Places(key, cache)
+        let storageKeys = try await Places(key, cache)
         // Write the removal marker first. Errors are ignored, because the value must be removed regardless.
-        if let ttl = try? await find(places)?.ttl { try? await cache.set(places.removal, ByteBuffer(), ttl: min(ttl, .seconds(600))) }
-        try await cache.remove(places.plain)
-        try await cache.remove(places.hashed)
+        if let ttl = try? await find(storageKeys)?.ttl {
+            try? await cache.set(storageKeys.removal, ByteBuffer(), ttl: min(ttl, .seconds(600)))
+        }
+        try await cache.remove(storageKeys.plain)
+        try await cache.remove(storageKeys.hashed)
     }
 
     /// The maximum key length. Clients can send longer keys in a cookie, and those are treated as missing.
     private static let keyBytesMax = 1024
 
-    private func find(_ places: Places) async throws -> ByteCache.Held? {
-        var unanswered: PeerCacheError?
+    private func find(_ storageKeys: Places) async throws -> ByteCache.Held? {
+        var unreachableError: PeerCacheError?
         // Check the hashed key again at the end, because the value may have moved there in the meantime.
-        for place in [places.hashed, places.plain, places.hashed] {
+        for storageKey in [storageKeys.hashed, storageKeys.plain, storageKeys.hashed] {
             do {
-                if let held = try await cache.get(place) { return held }
-            } catch let error as PeerCacheError where error.code == .peerUnreachable { unanswered = error }
+                if let held = try await cache.get(storageKey) { return held }
+            } catch let error as PeerCacheError where error.code == .peerUnreachable { unreachableError = error }
         }
-        if let unanswered { throw unanswered }
+        if let unreachableError { throw unreachableError }
         return nil
     }
 
     /// Checks whether the alternative location of a key has a value before a write. That location is almost always empty, so it counts as
     /// empty if no replica responds, and the write proceeds.
-    private func isHeld(_ place: [UInt8]) async throws -> Bool {
-        do { return try await cache.get(place) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
+    private func isHeld(_ storageKey: [UInt8]) async throws -> Bool {
+        do { return try await cache.get(storageKey) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
         }
     }

@@ -21,7 +21,7 @@ extension ResponseCache {
     func answer(
         _ request: Request, _ visit: Visit, _ address: String, by handler: (Request) async throws -> Response
     ) async throws -> Response {
-        var key = address, variants: Variants?, began: UInt64?, removed: Page?
+        var key = address, variants: Variants?, startedAt: UInt64?, removed: Page?
         for _ in 0..<Self.looksMax {
             var load: Load?, kept: Kept?
             do {
@@ -59,8 +59,8 @@ extension ResponseCache {
             case .page(let page):
                 let now = now
                 guard page.terms.audience.includes(visit) else { return try await handler(request) }
-                if visit.wantsNew, page.made < began ?? now {
-                    began = began ?? now
+                if visit.wantsNew, page.made < startedAt ?? now {
+                    startedAt = startedAt ?? now
                     try? await pages.remove(key)
                 } else if page.isUsable(now) {
                     return page.answer(to: request, visit, now: now)
@@ -108,23 +108,23 @@ extension ResponseCache {
         mutating func run(
             _ request: Request, replacing old: Kept?, by handler: (Request) async throws -> Response
         ) async throws -> Loaded<Kept> {
-            var held: Page?
-            if case .page(let page)? = old, page.matchesScheme(of: visit) { held = page }
-            if let held, !held.isUsable(cache.now) {
+            var stalePage: Page?
+            if case .page(let page)? = old, page.matchesScheme(of: visit) { stalePage = page }
+            if let stalePage, !stalePage.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
-                removed = held
+                removed = stalePage
                 // Give up the load without reporting a failure. The caller then retries.
                 throw CancellationError()
             }
-            let began = cache.now
-            held = held ?? removed
+            let startedAt = cache.now
+            stalePage = stalePage ?? removed
             do {
                 let response = try await handler(request.unconditional)
-                if response.status.code >= 500, let standIn = standIn(for: held, request) { return standIn }
-                return try await keep(response, began, request, by: handler)
+                if response.status.code >= 500, let standIn = standIn(for: stalePage, request) { return standIn }
+                return try await keep(response, startedAt, request, by: handler)
             } catch {
-                let isAnswer = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
-                if !isAnswer, !(error is CancellationError), let standIn = standIn(for: held, request) { return standIn }
+                let isClientError = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
+                if !isClientError, !(error is CancellationError), let standIn = standIn(for: stalePage, request) { return standIn }
                 answer = .failure(error)
                 // If this request was cancelled, rethrow so that a waiting request takes over the load.
                 if error is CancellationError { throw error }
@@ -150,18 +150,18 @@ extension ResponseCache {
         }
 
         private mutating func keep(
-            _ response: Response, _ began: UInt64, _ request: Request, by handler: (Request) async throws -> Response
+            _ response: Response, _ startedAt: UInt64, _ request: Request, by handler: (Request) async throws -> Response
         ) async throws -> Loaded<Kept> {
             answer = .success(response)
             guard var terms = Terms(response, to: visit, cache.options) else { return passes() }
             let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
             guard age < terms.freshMilliseconds else { return passes() }
             let remaining = Duration.milliseconds(terms.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
-            terms.freshMilliseconds = age + max(1, jitter.shorten(remaining, hash: publicHash(address), clock: began).wholeMilliseconds)
-            if let more = moreVariants(response) {
+            terms.freshMilliseconds = age + max(1, jitter.shorten(remaining, hash: publicHash(address), clock: startedAt).wholeMilliseconds)
+            if let extended = moreVariants(response) {
                 // This response is not cached, because it was loaded under a key that lacks the new `Vary` headers.
-                guard variants != nil else { return Loaded(.varies(more), ttl: ResponseCache.rememberedFor) }
-                try? await cache.pages.set(address, .varies(more), ttl: ResponseCache.rememberedFor)
+                guard variants != nil else { return Loaded(.varies(extended), ttl: ResponseCache.rememberedFor) }
+                try? await cache.pages.set(address, .varies(extended), ttl: ResponseCache.rememberedFor)
                 return passes(isStored: false)
             }
             guard response.body.contentLength ?? 0 <= cache.bodyBytesMax else { return passes() }
@@ -185,7 +185,8 @@ extension ResponseCache {
                 return passes()
             }
             let page = Page(
-                status: response.status, fields: response.headers, body: collected.bytes, terms: terms, made: began > age ? began - age : 0,
+                status: response.status, fields: response.headers, body: collected.bytes, terms: terms,
+                made: startedAt > age ? startedAt - age : 0,
                 scheme: visit.scheme)
             answer = .success(page.answer(to: request, visit, now: nil))
             return Loaded(.page(page), ttl: .milliseconds(terms.freshMilliseconds - age), tags: response.headers.cacheTags)

@@ -108,10 +108,10 @@ extension ResponseCache {
     }
 
     /// Returns the key for a URI or an absolute path, or nil if it is relative or on another host.
-    private static func key(of place: String, on host: String) -> String? {
-        let place = place.prefix { $0 != "#" }, isPath = place.hasPrefix("/") && !place.hasPrefix("//")
-        guard !isPath, let slashes = place.firstRange(of: "//") else { return key(host, String(place)) }
-        let rest = place[slashes.upperBound...], path = String(rest.drop { $0 != "/" })
+    private static func key(of location: String, on host: String) -> String? {
+        let location = location.prefix { $0 != "#" }, isPath = location.hasPrefix("/") && !location.hasPrefix("//")
+        guard !isPath, let slashes = location.firstRange(of: "//") else { return key(host, String(location)) }
+        let rest = location[slashes.upperBound...], path = String(rest.drop { $0 != "/" })
         let found = key(String(rest.prefix { $0 != "/" }), path)
         return found == key(host, path) ? found : nil
     }

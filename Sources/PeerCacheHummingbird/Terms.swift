@@ -27,10 +27,10 @@ struct Terms: Sendable, Hashable {
     /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
     init?(_ response: Response, to visit: Visit, _ options: CacheOptions) {
         let fields = response.headers, directives = CacheDirectives(fields)
-        let isDescribed: Bool
+        let needsExplicitLifetime: Bool
         switch response.status.code {
-        case 200, 203, 204, 300, 301, 308, 404, 410: isDescribed = false
-        case 302, 303, 307: isDescribed = true
+        case 200, 203, 204, 300, 301, 308, 404, 410: needsExplicitLifetime = false
+        case 302, 303, 307: needsExplicitLifetime = true
         default: return nil
         }
         guard !directives.noStore, !directives.noCache, !directives.isPrivate, !fields.contains(.setCookie),
@@ -42,7 +42,7 @@ struct Terms: Sendable, Hashable {
             freshMilliseconds = UInt64(seconds) * 1000
         } else {
             // Do not cache a response with only `Expires`, because that header is mostly used to mark a response as already expired.
-            guard !isDescribed, !fields.contains(.expires), let ttl = options.ttl else { return nil }
+            guard !needsExplicitLifetime, !fields.contains(.expires), let ttl = options.ttl else { return nil }
             freshMilliseconds = ttl.wholeMilliseconds
         }
         audience = directives.isPublic ? .everyone : seconds == nil ? .strangers : .visitors

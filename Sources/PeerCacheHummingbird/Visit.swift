@@ -37,9 +37,9 @@ struct Visit {
             case 17 where name == "x-forwarded-proto": scheme += " x=" + field.value
             case 13 where name == "authorization": hasAuthorization = true
             case 13 where name == "cache-control":
-                let wish = CacheDirectives(request.headers)
-                if wish.noStore { return nil }
-                wantsNew = wish.noCache || wish.maxAge == 0
+                let directives = CacheDirectives(request.headers)
+                if directives.noStore { return nil }
+                wantsNew = directives.noCache || directives.maxAge == 0
             case 13 where name == "if-none-match", 17 where name == "if-modified-since": isConditional = true
             case 14 where name == "content-length" && field.value != "0", 17 where name == "transfer-encoding": return nil
             default: break

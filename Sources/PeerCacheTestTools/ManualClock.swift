@@ -49,8 +49,8 @@ public final class ManualClock: Sendable {
         }
         guard let watchers else { return false }
         // Call the watchers outside the lock, because they read the clock.
-        let gone = watchers.filter { !$0.call() }.map(\.number)
-        if !gone.isEmpty { state.withLock { $0.watchers.removeAll { gone.contains($0.number) } } }
+        let finished = watchers.filter { !$0.call() }.map(\.number)
+        if !finished.isEmpty { state.withLock { $0.watchers.removeAll { finished.contains($0.number) } } }
         return true
     }
 

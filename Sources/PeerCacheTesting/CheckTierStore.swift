@@ -41,14 +41,14 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
 
     private func expect(_ isTrue: Bool, _ problem: String) throws { if !isTrue { throw TierStoreProblem(description: problem) } }
 
-    private func write(_ entry: TierEntry, isStored: Bool, _ when: String) async throws {
-        let answers = try await store.write([entry])
-        try expect(answers == [isStored], "write(_:) must return [\(isStored)] for \(when); it returned \(answers)")
+    private func write(_ entry: TierEntry, isStored: Bool, _ situation: String) async throws {
+        let results = try await store.write([entry])
+        try expect(results == [isStored], "write(_:) must return [\(isStored)] for \(situation); it returned \(results)")
     }
 
-    private func expect(_ entry: TierEntry?, at key: [UInt8], _ when: String) async throws {
+    private func expect(_ entry: TierEntry?, at key: [UInt8], _ situation: String) async throws {
         let values = try await store.read([names.entry(key)])
-        try expect(values == [entry?.value], "read(_:) must return \(entry == nil ? "[nil]" : "the stored value") \(when)")
+        try expect(values == [entry?.value], "read(_:) must return \(entry == nil ? "[nil]" : "the stored value") \(situation)")
     }
 
     func connecting() async throws {
@@ -59,8 +59,8 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
 
     func whatIsMissing() async throws {
         try await expect(nil, at: [1], "for a key that was never written")
-        let (values, answers) = (try await store.read([]), try await store.write([]))
-        try expect(values.isEmpty && answers.isEmpty, "read(_:) and write(_:) must return an empty array for empty input")
+        let (values, results) = (try await store.read([]), try await store.write([]))
+        try expect(values.isEmpty && results.isEmpty, "read(_:) and write(_:) must return an empty array for empty input")
     }
 
     /// Checks that keys and values can contain arbitrary bytes.
@@ -83,8 +83,8 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         let versions: [(UInt64, UInt32)] = [
             (1, 1), (1, 0x7F), (1, 0x80), (1, .max), (2, 0), (0x7F00, 0), (0x8000, 0), (1 << 62, 5), (1 << 63, 0),
         ]
-        for (place, (older, newer)) in zip(versions, versions.dropFirst()).enumerated() {
-            let key = [3, UInt8(place)]
+        for (index, (older, newer)) in zip(versions, versions.dropFirst()).enumerated() {
+            let key = [3, UInt8(index)]
             let first = entry(key, older.0, [1], origin: older.1), second = entry(key, newer.0, [2], origin: newer.1)
             try await write(second, isStored: true, "a new key")
             try await write(first, isStored: false, "version \(first.version) when \(second.version) is stored")
@@ -100,8 +100,8 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
 
     func batches() async throws {
         let entries = (0..<200).map { entry([5, UInt8($0)], 5, [UInt8($0)]) }
-        let answers = try await store.write(entries)
-        try expect(answers == entries.map { _ in true }, "write(_:) must return true for each of 200 new entries")
+        let results = try await store.write(entries)
+        try expect(results == entries.map { _ in true }, "write(_:) must return true for each of 200 new entries")
         let keys = [entries[7].key, names.entry([6]), entries[199].key, entries[7].key] + entries.map(\.key)
         let values = try await store.read(keys)
         try expect(

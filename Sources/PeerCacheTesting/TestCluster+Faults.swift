@@ -39,10 +39,10 @@ extension TestCluster {
 
     /// Partitions the given peers from all others, while they can still reach each other. Each call creates another partition.
     public func divide(_ peers: [CachePeer]) async throws {
-        let parted = try peers.map(member)
+        let isolated = try peers.map(member)
         state.withLock { state in
             state.sidesEver += 1
-            for member in parted { state.sides[ObjectIdentifier(member)] = state.sidesEver }
+            for member in isolated { state.sides[ObjectIdentifier(member)] = state.sidesEver }
         }
         cutLinks()
         try await settle()

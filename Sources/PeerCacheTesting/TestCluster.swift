@@ -165,13 +165,13 @@ public final class TestCluster: Sendable {
     public func settle() async throws { try await wait(for: "the peers to converge") { state.withLock(\.self).isSettled } }
 
     /// Waits for a condition. With real sockets it polls, because there is no single signal for the state of several peers.
-    func wait(for what: String, _ condition: () -> Bool) async throws {
+    func wait(for expectation: String, _ condition: () -> Bool) async throws {
         let deadline = ClusterClock.monotonicNanoseconds &+ 60_000_000_000
         while !condition() {
             for member in members { if let failure = member.failure { throw failure } }
             guard ClusterClock.monotonicNanoseconds < deadline else {
                 let states = members.map { "\($0.peer.address ?? $0.peer.id): \($0.peer.readiness.reasons)" }
-                throw TestClusterError(description: "Timed out after 60 s waiting for \(what). \(states.joined(separator: "; "))")
+                throw TestClusterError(description: "Timed out after 60 s waiting for \(expectation). \(states.joined(separator: "; "))")
             }
             if let runtime = CurrentRuntime.simulated {
                 try await runtime.waitForProgress()
@@ -186,9 +186,9 @@ extension TestCluster.State {
     func side(of member: TestMember) -> Int { sides[ObjectIdentifier(member)] ?? 0 }
 
     fileprivate var isSettled: Bool {
-        let awake = members.filter { !$0.isPaused }.map { (peer: $0.peer, side: side(of: $0), sees: $0.peer.membersPresent) }
-        return awake.allSatisfy { one in
-            let agrees = awake.allSatisfy { other in
+        let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, side: side(of: $0), sees: $0.peer.membersPresent) }
+        return running.allSatisfy { one in
+            let agrees = running.allSatisfy { other in
                 if one.side != other.side { return !one.sees.ids.contains(other.peer.id) }
                 return (other.peer.isObserver || one.sees.ids.contains(other.peer.id)) && one.sees.digest == other.sees.digest
             }

@@ -58,11 +58,11 @@ private struct Greeting: Service {
                     "admin": "\(peer.adminAddress.map { "http://\($0)/" } ?? "disabled")",
                 ])
             let clock = ContinuousClock()
-            var told = clock.now
+            var lastWarning = clock.now
             while !peer.readiness.isReady {
                 try await Task.sleep(for: .milliseconds(100))
-                guard clock.now - told > Self.patience else { continue }
-                told = clock.now
+                guard clock.now - lastWarning > Self.patience else { continue }
+                lastWarning = clock.now
                 let reasons = OptionNames.replacingProperties(in: peer.readiness.reasons.joined(separator: "; "))
                 node.logger.warning("Node is not ready yet", metadata: ["reasons": "\(reasons)"])
             }

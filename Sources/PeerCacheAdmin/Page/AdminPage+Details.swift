@@ -14,40 +14,44 @@ extension AdminPage {
         if !member.zone.isEmpty { facts.append(("Zone", .name(member.zone))) }
         if let seconds = member.seconds { facts.append(("Started", "\(Figures.span(seconds: seconds)) ago")) }
         facts.append(("Owns", "\(Figures.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
-        guard let told = member.told else {
+        guard let peerStatus = member.told else {
             return (
                 member.title, "\(section(.name(member.title), facts))<section><p class=\"soft\">This peer is not responding.</p></section>"
             )
         }
-        let moving = [
-            ("waiting to be fetched", told.unsettled), ("awaiting handoff", told.owed), ("with an out-of-sync replica", told.dirty),
-            ("for which this peer is not voting", told.silent),
+        let pendingSlots = [
+            ("waiting to be fetched", peerStatus.unsettled), ("awaiting handoff", peerStatus.owed),
+            ("with an out-of-sync replica", peerStatus.dirty),
+            ("for which this peer is not voting", peerStatus.silent),
         ]
         .filter { $0.1 > 0 }.map { "\(Figures.count($0.1)) slots \($0.0)" }
         let work: [(String, HTML)?] = [
-            ("Ready", told.reasons.isEmpty ? "yes" : "no: \(told.reasons.joined(separator: "; "))"),
-            ("Rebalancing", "\(moving.isEmpty ? "no" : moving.joined(separator: ", "))"),
-            ("Store", "\(Figures.bytes(told.storeBytes)) of \(Figures.bytes(told.storeLimit)), \(Figures.count(told.entries)) entries"),
-            ("Evictions", "\(Figures.perSecond(told.evictions, told.window))"),
-            ("Near-cache entries", "\(Figures.count(told.nearEntries))"),
-            ("Connections", "\(told.connections)\(encryption(told))"),
-            told.redisClients.map {
+            ("Ready", peerStatus.reasons.isEmpty ? "yes" : "no: \(peerStatus.reasons.joined(separator: "; "))"),
+            ("Rebalancing", "\(pendingSlots.isEmpty ? "no" : pendingSlots.joined(separator: ", "))"),
+            (
+                "Store",
+                "\(Figures.bytes(peerStatus.storeBytes)) of \(Figures.bytes(peerStatus.storeLimit)), \(Figures.count(peerStatus.entries)) entries"
+            ),
+            ("Evictions", "\(Figures.perSecond(peerStatus.evictions, peerStatus.window))"),
+            ("Near-cache entries", "\(Figures.count(peerStatus.nearEntries))"),
+            ("Connections", "\(peerStatus.connections)\(encryption(peerStatus))"),
+            peerStatus.redisClients.map {
                 ("Redis clients", "\($0.clients) of \($0.clientsMax), \(Figures.count($0.commandsPerSecond)) commands/s")
             },
-            told.caches.contains { $0.hasLoader != false } ? ("Loaders", "\(told.loadersRunning) running") : nil,
+            peerStatus.caches.contains { $0.hasLoader != false } ? ("Loaders", "\(peerStatus.loadersRunning) running") : nil,
             (
                 "Event loops",
-                "\(told.loopDelay.map { "p99 delay below " + Figures.duration(nanoseconds: $0 * 1_000_000) } ?? "–")"
+                "\(peerStatus.loopDelay.map { "p99 delay below " + Figures.duration(nanoseconds: $0 * 1_000_000) } ?? "–")"
             ),
-            ("Process", "\(process(told))"),
-            ("Member list", "<code>\(told.digest)</code>, unchanged for \(Figures.span(seconds: told.digestSeconds))"),
+            ("Process", "\(process(peerStatus))"),
+            ("Member list", "<code>\(peerStatus.digest)</code>, unchanged for \(Figures.span(seconds: peerStatus.digestSeconds))"),
         ]
-        let regions: [(String, HTML)] = (told.regions ?? []).map { region in
+        let regions: [(String, HTML)] = (peerStatus.regions ?? []).map { region in
             let state = region.isReached ? "up to date" : "unreachable"
-            let behind = "invalidations delayed by \(Figures.span(seconds: Int(region.behindMilliseconds / 1_000)))"
+            let delayText = "invalidations delayed by \(Figures.span(seconds: Int(region.behindMilliseconds / 1_000)))"
             return (
                 "Region \(region.name)",
-                .name(region.behindMilliseconds < 1_000 ? state : region.isReached ? behind : "\(state), \(behind)")
+                .name(region.behindMilliseconds < 1_000 ? state : region.isReached ? delayText : "\(state), \(delayText)")
             )
         }
         let own = AdminPage(
@@ -56,23 +60,26 @@ extension AdminPage {
             member.title,
             """
             <div class="columns">\(section(.name(member.title), facts))\(section("Status", work.compactMap { $0 } + regions))</div>\(own.cachesTable)\
-            \(Self.hotKeys(told.hotKeys, "Most read keys on this peer"))
+            \(Self.hotKeys(peerStatus.hotKeys, "Most read keys on this peer"))
             """
         )
     }
 
     /// Returns the note on encryption that follows the connection count.
-    private func encryption(_ told: PeerStatus) -> String {
-        switch told.plainConnections {
+    private func encryption(_ peerStatus: PeerStatus) -> String {
+        switch peerStatus.plainConnections {
         case nil: ""
-        case 0?: told.connections == 0 ? "" : ", encrypted"
+        case 0?: peerStatus.connections == 0 ? "" : ", encrypted"
         case let plain?: ", \(plain) not encrypted"
         }
     }
 
-    private func process(_ told: PeerStatus) -> String {
-        [told.processor.map { Figures.percent($0, of: 1) + " of a core" }, told.residentBytes.map { Figures.bytes($0) + " resident" }]
-            .compactMap { $0 }.joined(separator: ", ")
+    private func process(_ peerStatus: PeerStatus) -> String {
+        [
+            peerStatus.processor.map { Figures.percent($0, of: 1) + " of a core" },
+            peerStatus.residentBytes.map { Figures.bytes($0) + " resident" },
+        ]
+        .compactMap { $0 }.joined(separator: ", ")
     }
 
     private func section(_ title: HTML, _ facts: [(String, HTML)]) -> HTML {
@@ -84,9 +91,9 @@ extension AdminPage {
     func cache(name: String) -> (title: String, HTML)? {
         guard let cache = caches.first(where: { $0.name == name }) else { return nil }
         let rows = status.members.compactMap { member -> (Double, HTML)? in
-            guard let told = member.told, let own = told.caches.first(where: { $0.name == name }) else { return nil }
+            guard let peerStatus = member.told, let own = peerStatus.caches.first(where: { $0.name == name }) else { return nil }
             var sum = CacheSum(name: name, isStrict: own.isStrict, copies: own.copies)
-            sum.add(own, window: max(1, told.window))
+            sum.add(own, window: max(1, peerStatus.window))
             return (
                 sum.readCount,
                 """
@@ -121,7 +128,7 @@ extension AdminPage {
 
     /// Renders a latency histogram, up to the last bucket that is not empty.
     private func distribution(_ title: String, _ counts: [UInt64], _ buckets: DurationBuckets) -> HTML {
-        let total = counts.reduce(0, &+), most = counts.max() ?? 0
+        let total = counts.reduce(0, &+), maxCount = counts.max() ?? 0
         guard total > 0, let last = counts.lastIndex(where: { $0 > 0 }) else {
             return "<section><h2>\(title)</h2><p class=\"soft\">None in the last minute.</p></section>"
         }
@@ -130,7 +137,7 @@ extension AdminPage {
                 index < buckets.nanoseconds.count
                 ? "up to " + Figures.duration(nanoseconds: Double(buckets.nanoseconds[index])) : "longer"
             return """
-                <tr><td class="soft">\(bound)</td><td>\(HTML.bar(Double(count) / Double(most), warns: false))\
+                <tr><td class="soft">\(bound)</td><td>\(HTML.bar(Double(count) / Double(maxCount), warns: false))\
                 <span class="share">\(count == 0 ? "0 %" : Figures.percent(Double(count), of: Double(total)))</span></td></tr>
                 """
         }

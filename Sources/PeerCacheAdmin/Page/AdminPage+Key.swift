@@ -41,25 +41,25 @@ struct TypedKey: Sendable, Hashable {
 
 extension AdminPage {
     /// Renders the lookup form, followed by the result of the submitted lookup if there is one.
-    func key(_ typed: TypedKey, caches names: [String], _ answer: Result<KeyReport, KeyProblem>?) -> HTML {
-        let options = names.map { "<option\($0 == typed.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
-        let forms = TypedKey.Form.allCases.map { "<option\($0 == typed.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML }
+    func key(_ input: TypedKey, caches names: [String], _ answer: Result<KeyReport, KeyProblem>?) -> HTML {
+        let options = names.map { "<option\($0 == input.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
+        let forms = TypedKey.Form.allCases.map { "<option\($0 == input.form ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML }
         let result: HTML =
             switch answer {
             case nil: .none
-            case .success(let found): explanation(found, typed)
+            case .success(let report): explanation(report, input)
             case .failure(let problem): .finding(.wrong("Lookup failed", "", toDo: problem.message))
             }
         return """
             <section><h2>Find a key <small>shows its owner and age, but not its value; no loader runs</small></h2>
             <form method="post" action="/key"><label>Cache<select name="cache" required>\(options)</select></label>
             <label>Key type<select name="form">\(forms)</select></label>
-            <label>Key<input name="key" value="\(typed.key)" required autofocus autocomplete="off" spellcheck="false" maxlength="1024"></label>
+            <label>Key<input name="key" value="\(input.key)" required autofocus autocomplete="off" spellcheck="false" maxlength="1024"></label>
             <button>Find</button></form></section>\(result)
             """
     }
 
-    private func explanation(_ found: KeyReport, _ typed: TypedKey) -> HTML {
+    private func explanation(_ report: KeyReport, _ input: TypedKey) -> HTML {
         func peer(_ id: String) -> HTML {
             let title = status.members.first { $0.id == id }?.title ?? id
             return "<a href=\"/peers/\(id)\">\(HTML.name(title))</a>\(id == status.me ? " (this peer)" : HTML.none)"
@@ -67,24 +67,24 @@ extension AdminPage {
         func joined(_ ids: some Sequence<String>) -> HTML {
             ids.enumerated().reduce(HTML.none) { $0 + ($1.offset == 0 ? .none : ", ") + peer($1.element) }
         }
-        let answered: HTML =
-            found.answeredBy == found.owner
-            ? .none : found.answeredBy.map { "; the owner is not responding, so \(peer($0)) answered" } ?? "; no replica responded"
+        let responderNote: HTML =
+            report.answeredBy == report.owner
+            ? .none : report.answeredBy.map { "; the owner is not responding, so \(peer($0)) answered" } ?? "; no replica responded"
         var facts: [(String, HTML)] = [
-            ("Value", found.isHeld ? "cached\(answered)" : "not cached\(answered)"),
-            ("Owner", found.owner.map(peer) ?? "none, because no peer owns any slots"),
-            ("Other replicas", found.replicas.count > 1 ? joined(found.replicas.dropFirst()) : "none"),
+            ("Value", report.isHeld ? "cached\(responderNote)" : "not cached\(responderNote)"),
+            ("Owner", report.owner.map(peer) ?? "none, because no peer owns any slots"),
+            ("Other replicas", report.replicas.count > 1 ? joined(report.replicas.dropFirst()) : "none"),
         ]
-        if let event = found.lastEvent { facts.append((found.isHeld ? "Written" : "Miss reason", words(event, peer))) }
-        if found.isHeld {
-            facts.append(("Expires", "\(found.ttlLeftMilliseconds.map { "in " + Figures.span(seconds: Int($0 / 1000)) } ?? "never")"))
-            facts.append(("Stamp", "<code>\(found.stamp ?? "")</code>"))
+        if let event = report.lastEvent { facts.append((report.isHeld ? "Written" : "Miss reason", words(event, peer))) }
+        if report.isHeld {
+            facts.append(("Expires", "\(report.ttlLeftMilliseconds.map { "in " + Figures.span(seconds: Int($0 / 1000)) } ?? "never")"))
+            facts.append(("Stamp", "<code>\(report.stamp ?? "")</code>"))
         }
-        facts.append(("Near-cache entry", found.hasNearCopy ? "in this process" : "none in this process"))
-        if let last = found.lastRead { facts.append(("Last read here", "\(last.words)")) }
-        facts.append(("Slot", "\(found.slot) of \(Slot.count)"))
+        facts.append(("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process"))
+        if let last = report.lastRead { facts.append(("Last read here", "\(last.words)")) }
+        facts.append(("Slot", "\(report.slot) of \(Slot.count)"))
         return """
-            <section><h2><code>\(HTML.name(typed.key.isEmpty ? "The key" : typed.key))</code> <small>in \(HTML.name(typed.cache))</small></h2>
+            <section><h2><code>\(HTML.name(input.key.isEmpty ? "The key" : input.key))</code> <small>in \(HTML.name(input.cache))</small></h2>
             <dl>\(facts.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>
             """
     }
@@ -92,7 +92,7 @@ extension AdminPage {
 
 extension AdminPage {
     private func words(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
-        let what: HTML =
+        let reason: HTML =
             switch event.loss {
             case nil: .none
             case .neverHeld?: "the owner has no record of it"
@@ -103,11 +103,11 @@ extension AdminPage {
             case .undecodable?: "it could not be decoded"
             case .ownerLost?: "all of its replicas died"
             }
-        let when: HTML =
+        let age: HTML =
             event.millisecondsAgo.map {
                 "\(event.loss == nil ? "" : ", ")\(Figures.duration(nanoseconds: Double(max(0, $0)) * 1_000_000)) ago"
             } ?? .none
-        return what + when + (event.peer.map { " via \(peer($0))" } ?? .none)
+        return reason + age + (event.peer.map { " via \(peer($0))" } ?? .none)
     }
 }
 

@@ -51,15 +51,15 @@ struct AdminPage: Sendable {
     }
 
     private var tiles: HTML {
-        let all = ClusterStatus.all(caches), told = status.told
-        let fullest = told.max { $0.fill < $1.fill }
-        let used = told.reduce(0) { $0 + $1.storeBytes }
+        let all = ClusterStatus.all(caches), reports = status.told
+        let fullest = reports.max { $0.fill < $1.fill }
+        let used = reports.reduce(0) { $0 + $1.storeBytes }
         let failed = all.loadErrors > 0 ? ", \(Figures.percent(all.loadErrors, of: all.loads)) of them failed" : ""
         let misses = all.hasLoader ? "\(Figures.count(all.loads)) loads/s\(failed)" : "\(Figures.count(all.misses)) misses/s"
         let loadTime: HTML =
             all.hasLoader
             ? "<span class=\"note\">loaders: median \(Figures.duration(nanoseconds: all.loaders.quantile(0.5, .loads)))</span>" : .none
-        let evictions = told.reduce(0) { $0 + Double($1.evictions) / max(1, $1.window) }
+        let evictions = reports.reduce(0) { $0 + Double($1.evictions) / max(1, $1.window) }
         return """
             <div class="tiles">
             <div class="tile"><span class="label">Reads</span><span class="value">\(Figures.count(all.readCount))<small> /s</small></span>
@@ -103,13 +103,14 @@ struct AdminPage: Sendable {
     }
 
     private func peer(_ member: ClusterStatus.Member) -> HTML {
-        let told = member.told, level = member.level(in: status)
-        let reads = told.map { told in Figures.perSecond(told.caches.reduce(0) { $0 + $1.readCount }, told.window) } ?? ""
+        let peerStatus = member.told, level = member.level(in: status)
+        let reads =
+            peerStatus.map { peerStatus in Figures.perSecond(peerStatus.caches.reduce(0) { $0 + $1.readCount }, peerStatus.window) } ?? ""
         return """
-            <a class="peer \(told == nil && level == .good ? "unknown" : "\(level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
+            <a class="peer \(peerStatus == nil && level == .good ? "unknown" : "\(level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
             <span class="name">\(HTML.name(short(member.title)))</span>
             <span class="row"><span>\(member.note)</span><span>\(reads)</span></span>
-            \(HTML.bar(told?.fill ?? 0))</a>
+            \(HTML.bar(peerStatus?.fill ?? 0))</a>
             """
     }
 

@@ -58,10 +58,10 @@ struct AdminGate: Sendable {
     }
 
     /// Compares in constant time, so that the duration does not reveal how much of the token matched.
-    private static func isEqual(_ one: String, _ other: String) -> Bool {
-        let one = Array(one.utf8), other = Array(other.utf8)
-        var difference = one.count ^ other.count
-        for index in other.indices { difference |= Int(other[index] ^ (one.isEmpty ? 0 : one[index % one.count])) }
+    private static func isEqual(_ candidate: String, _ expected: String) -> Bool {
+        let candidate = Array(candidate.utf8), expected = Array(expected.utf8)
+        var difference = candidate.count ^ expected.count
+        for index in expected.indices { difference |= Int(expected[index] ^ (candidate.isEmpty ? 0 : candidate[index % candidate.count])) }
         return difference == 0
     }
 }

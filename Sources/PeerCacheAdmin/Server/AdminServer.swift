@@ -125,9 +125,9 @@ private final class RequestLimit: ChannelInboundHandler {
     private var bytes = 0
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let isOver = bytes > AdminServer.requestBytesMax
+        let wasOverLimit = bytes > AdminServer.requestBytesMax
         bytes += unwrapInboundIn(data).readableBytes
-        if isOver { return }
+        if wasOverLimit { return }
         if bytes > AdminServer.requestBytesMax { return context.fireErrorCaught(RequestTooLong()) }
         context.fireChannelRead(data)
     }

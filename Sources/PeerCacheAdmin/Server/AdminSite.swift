@@ -49,26 +49,26 @@ struct AdminSite: Sendable {
 
     private func key(_ request: AdminRequest, _ page: AdminPage) async -> AdminResponse {
         let names = source.cacheNames.sorted()
-        var typed = TypedKey(), answer: Result<KeyReport, KeyProblem>?
+        var input = TypedKey(), answer: Result<KeyReport, KeyProblem>?
         if request.method == .POST {
             let form = request.form
-            typed = TypedKey(
+            input = TypedKey(
                 cache: form["cache"] ?? "", form: form["form"].flatMap(TypedKey.Form.init) ?? .text, key: form["key"] ?? "")
-            answer = await explain(typed)
-            if source.keysAreSecret(in: typed.cache) { typed.key = "" }
+            answer = await explain(input)
+            if source.keysAreSecret(in: input.cache) { input.key = "" }
         }
-        return respond(page, "Find a key", "/key", page.key(typed, caches: names, answer), refreshes: false)
+        return respond(page, "Find a key", "/key", page.key(input, caches: names, answer), refreshes: false)
     }
 
-    private func explain(_ typed: TypedKey) async -> Result<KeyReport, KeyProblem> {
-        guard source.cacheNames.contains(typed.cache) else { return .failure(.unknownCache) }
-        guard let bytes = typed.bytes else {
-            return .failure(KeyProblem(message: "The key is not valid for the type \"\(typed.form.rawValue)\"."))
+    private func explain(_ input: TypedKey) async -> Result<KeyReport, KeyProblem> {
+        guard source.cacheNames.contains(input.cache) else { return .failure(.unknownCache) }
+        guard let bytes = input.bytes else {
+            return .failure(KeyProblem(message: "The key is not valid for the type \"\(input.form.rawValue)\"."))
         }
         guard bytes.count <= WireLimits.keyBytesMax else {
             return .failure(KeyProblem(message: "The key exceeds \(WireLimits.keyBytesMax) bytes."))
         }
-        do { return .success(try await source.report(key: bytes, in: typed.cache)) } catch { return .failure(error) }
+        do { return .success(try await source.report(key: bytes, in: input.cache)) } catch { return .failure(error) }
     }
 
     private func respond(

@@ -83,21 +83,22 @@ extension ClusterStatus {
         if costs.isUseless == true, cache.readCount * 60 >= Self.readsMin, cache.loads * 60 >= Self.loadsMin {
             let read = costs.readSeconds / cache.readCount, load = costs.loadSeconds / cache.loads
             if PeerStatus.Cache.Costs.isUseless(read: read, load: load) {
-                let (one, other) = (Figures.duration(nanoseconds: read * 1e9), Figures.duration(nanoseconds: load * 1e9))
+                let (readTime, loadTime) = (Figures.duration(nanoseconds: read * 1e9), Figures.duration(nanoseconds: load * 1e9))
                 found.append(
                     .advice(
                         .uselessCache, "\(cache.name) costs more than it saves",
-                        "A read takes \(one) on average, but the loader alone takes \(other). The hit ratio is \(Figures.percent(cache.hits, of: cache.readCount)).",
+                        "A read takes \(readTime) on average, but the loader alone takes \(loadTime). The hit ratio is \(Figures.percent(cache.hits, of: cache.readCount)).",
                         toDo: "Give its values a longer `ttl`, or remove this cache."))
             }
         }
-        if let soft = costs.softMilliseconds, soft > 0, cache.loads * 60 >= Self.loadsMin, let fast = cache.loaders.quantile(0.05, .loads),
-            fast > soft * 1e6
+        if let softMilliseconds = costs.softMilliseconds, softMilliseconds > 0, cache.loads * 60 >= Self.loadsMin,
+            let p5Nanoseconds = cache.loaders.quantile(0.05, .loads),
+            p5Nanoseconds > softMilliseconds * 1e6
         {
             found.append(
                 .advice(
                     .softTimeout, "The loader of \(cache.name) is always slower than `softTimeout`",
-                    "95 % of calls take longer than \(Figures.duration(nanoseconds: soft * 1e6)), so readers wait that long and still get the stale value.",
+                    "95 % of calls take longer than \(Figures.duration(nanoseconds: softMilliseconds * 1e6)), so readers wait that long and still get the stale value.",
                     toDo: "Set `softTimeout` to zero, or above \(Figures.duration(nanoseconds: cache.loaders.quantile(0.95, .loads)))."))
         }
         return found

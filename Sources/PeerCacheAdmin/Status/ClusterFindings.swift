@@ -62,10 +62,10 @@ extension ClusterStatus {
         }
         let digests = Dictionary(grouping: told, by: \.digest)
         if digests.count > 1 {
-            let isOld = told.allSatisfy { $0.digestSeconds >= Self.agreementSeconds }
+            let isPersistent = told.allSatisfy { $0.digestSeconds >= Self.agreementSeconds }
             let sizes = digests.values.map(\.count).sorted(by: >).map { "\($0)" }.joined(separator: " and ")
             found.append(
-                isOld
+                isPersistent
                     ? .wrong(
                         "The cluster is partitioned",
                         "Groups of \(sizes) peers have different member lists, so some keys have more than one owner.",
@@ -107,21 +107,21 @@ extension ClusterStatus {
 
     private var work: [Finding] {
         var found: [Finding] = []
-        let waiting = present.filter { member in member.status != .leaving && member.told.map { !$0.reasons.isEmpty } == true }
-        if !waiting.isEmpty {
-            let slots = waiting.reduce(0) { $0 + ($1.told?.unsettled ?? 0) }
-            let reasons = waiting.count == 1 ? (waiting[0].told?.reasons ?? []) : waiting.map(\.title)
+        let notReady = present.filter { member in member.status != .leaving && member.told.map { !$0.reasons.isEmpty } == true }
+        if !notReady.isEmpty {
+            let slots = notReady.reduce(0) { $0 + ($1.told?.unsettled ?? 0) }
+            let reasons = notReady.count == 1 ? (notReady[0].told?.reasons ?? []) : notReady.map(\.title)
             found.append(
                 .moving(
-                    Self.title(waiting, "is not ready", "peers are not ready"),
+                    Self.title(notReady, "is not ready", "peers are not ready"),
                     Self.list(reasons)
-                        + (slots > 0 && waiting.count > 1 ? ". Rebalancing: \(Figures.count(slots)) slots remaining." : "."),
+                        + (slots > 0 && notReady.count > 1 ? ". Rebalancing: \(Figures.count(slots)) slots remaining." : "."),
                     toDo: "Nothing to do, unless it lasts for minutes."))
         }
         let regions = Dictionary(
             grouping: told.flatMap { $0.regions ?? [] }.filter { !$0.isReached || $0.behindMilliseconds > 10_000 }, by: \.name)
-        for (name, told) in regions.sorted(by: { $0.key < $1.key }) {
-            let seconds = Int((told.map(\.behindMilliseconds).max() ?? 0) / 1_000)
+        for (name, reports) in regions.sorted(by: { $0.key < $1.key }) {
+            let seconds = Int((reports.map(\.behindMilliseconds).max() ?? 0) / 1_000)
             let title = "Invalidations to region \(name) are delayed"
             let detail =
                 seconds > 0
@@ -139,12 +139,12 @@ extension ClusterStatus {
                     "Some peers may still return stale values. The invalidations are retried until the owners acknowledge them.",
                     toDo: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."))
         }
-        let late = present.filter { ($0.told?.loopDelay ?? 0) > Self.loopDelayMax }
-        if !late.isEmpty {
+        let slow = present.filter { ($0.told?.loopDelay ?? 0) > Self.loopDelayMax }
+        if !slow.isEmpty {
             found.append(
                 .wrong(
-                    Self.title(late, "is slow to respond", "peers are slow to respond"),
-                    "The event loops are blocked or the CPU is saturated on \(Self.list(late.map(\.title))).",
+                    Self.title(slow, "is slow to respond", "peers are slow to respond"),
+                    "The event loops are blocked or the CPU is saturated on \(Self.list(slow.map(\.title))).",
                     toDo: "Check for blocking calls and CPU limits."))
         }
         let refusing = redisPorts.filter { $0.figures.refusedConnections > 0 }
@@ -154,12 +154,12 @@ extension ClusterStatus {
                     "Redis clients are being refused", "The connection limit was reached on \(Self.list(refusing.map(\.title))).",
                     toDo: "Use smaller connection pools in the clients, or spread the clients over more peers."))
         }
-        let silent = present.filter { $0.told == nil && $0.status == .alive }
-        if !silent.isEmpty {
+        let unreported = present.filter { $0.told == nil && $0.status == .alive }
+        if !unreported.isEmpty {
             found.append(
                 .moving(
-                    Self.title(silent, "did not report its status", "peers did not report their status"),
-                    "The status request got no response from \(Self.list(silent.map(\.title))).",
+                    Self.title(unreported, "did not report its status", "peers did not report their status"),
+                    "The status request got no response from \(Self.list(unreported.map(\.title))).",
                     toDo: "Nothing to do, unless it lasts for minutes."))
         }
         return found
@@ -188,12 +188,12 @@ extension ClusterStatus {
                     "Too many loaders are running, or too many callers are waiting for one load: \(Self.list(refused.map(\.name))).",
                     toDo: "Find out why the data source is slow."))
         }
-        let held = caches.reduce(0) { $0 + $1.bytes }
-        for cache in caches where cache.isHardlyRead && 2 * cache.bytes > held && told.contains(where: { $0.fill > 0.9 }) {
+        let totalBytes = caches.reduce(0) { $0 + $1.bytes }
+        for cache in caches where cache.isHardlyRead && 2 * cache.bytes > totalBytes && told.contains(where: { $0.fill > 0.9 }) {
             found.append(
                 .wrong(
                     "\(cache.name) fills the memory but is rarely read",
-                    "It holds \(Figures.percent(Double(cache.bytes), of: Double(held))) of the cached data. Fewer than 5 % of its "
+                    "It holds \(Figures.percent(Double(cache.bytes), of: Double(totalBytes))) of the cached data. Fewer than 5 % of its "
                         + "values are read again, and other entries are evicted to make room for them.",
                     toDo: hasOnlyRedisPeers
                         ? "Give its keys a short expiry, and avoid unique parts in keys."
@@ -238,8 +238,8 @@ extension ClusterStatus {
 
     // MARK: Formatting
 
-    private static func title(_ members: [Member], _ one: String, _ many: String) -> String {
-        members.count == 1 ? "\(members[0].title) \(one)" : "\(members.count) \(many)"
+    private static func title(_ members: [Member], _ singular: String, _ plural: String) -> String {
+        members.count == 1 ? "\(members[0].title) \(singular)" : "\(members.count) \(plural)"
     }
 
     /// Joins up to five items. A longer list is cut to four items and a count of the rest.

@@ -121,18 +121,19 @@ struct CacheSum: Sendable {
         bytes += cache.bytes
         evictions += Double(cache.evictions ?? 0) / window
         hasLoader = hasLoader || cache.hasLoader != false
-        if let told = cache.costs {
+        if let reported = cache.costs {
             costs = PeerStatus.Cache.Costs(
-                readSeconds: (costs?.readSeconds ?? 0) + told.readSeconds / window,
-                loadSeconds: (costs?.loadSeconds ?? 0) + told.loadSeconds / window,
-                isUseless: told.isUseless.map { $0 && costs?.isUseless != false } ?? costs?.isUseless,
-                softMilliseconds: told.softMilliseconds ?? costs?.softMilliseconds)
+                readSeconds: (costs?.readSeconds ?? 0) + reported.readSeconds / window,
+                loadSeconds: (costs?.loadSeconds ?? 0) + reported.loadSeconds / window,
+                isUseless: reported.isUseless.map { $0 && costs?.isUseless != false } ?? costs?.isUseless,
+                softMilliseconds: reported.softMilliseconds ?? costs?.softMilliseconds)
         }
-        if let told = cache.isIrreplaceable { isIrreplaceable = told && isIrreplaceable != false }
-        if let told = cache.failure {
-            let known = failure ?? told
+        if let reported = cache.isIrreplaceable { isIrreplaceable = reported && isIrreplaceable != false }
+        if let reported = cache.failure {
+            let known = failure ?? reported
             failure = PeerStatus.LoadFailure(
-                text: known.text, seconds: max(known.seconds, told.seconds), staleSeconds: min(known.staleSeconds, told.staleSeconds))
+                text: known.text, seconds: max(known.seconds, reported.seconds),
+                staleSeconds: min(known.staleSeconds, reported.staleSeconds))
         }
     }
 }
@@ -153,11 +154,11 @@ extension ClusterStatus {
 
     /// The cluster's hit ratio with half, the current and double the memory. Nil if there were no reads or no peer reports estimates.
     var hitRatios: HitRatios? {
-        let all = Self.all(caches), told = told.filter { $0.hitsLostByHalf != nil }
-        guard !told.isEmpty else { return nil }
+        let all = Self.all(caches), reports = told.filter { $0.hitsLostByHalf != nil }
+        guard !reports.isEmpty else { return nil }
         return HitRatios(
-            reads: all.readCount, hits: all.hits, lost: told.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
-            gained: told.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
+            reads: all.readCount, hits: all.hits, lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
+            gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
     }
 
     /// Sums the statistics of several caches.

@@ -26,10 +26,10 @@ struct AtomicRunner {
     private func run() async -> Reply {
         var keys = Set(command.keys.filter { $0.bytes.count <= server.limits.keyBytesMax })
         keys.formUnion(command.watched?.keys ?? [])
-        let began = ClusterClock.monotonicNanoseconds
+        let startedAt = ClusterClock.monotonicNanoseconds
         for rerun in 0...Int64(Self.undeclaredKeysMax) {
             // All runs of a script that uses undeclared keys share one lock timeout.
-            let start = began + rerun * Self.rerunNanoseconds
+            let start = startedAt + rerun * Self.rerunNanoseconds
             let timeout = ServerLimits.lockTimeoutNanoseconds + Int64(keys.count) * ServerLimits.lockTimeoutNanosecondsPerKey
             if rerun > 0, ClusterClock.monotonicNanoseconds > start + timeout {
                 return .error("TRYAGAIN the script timed out locking keys that are not in KEYS. Nothing was written")
@@ -93,11 +93,11 @@ struct AtomicRunner {
             locks = [:]
         }
         defer { release() }
-        for (database, owned) in groups {
+        for (database, databaseKeys) in groups {
             // A strict cache cannot read a key's metadata without also reading its value.
             let store = server.store(database), needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
             let lock = try await store.lock(
-                owned.map(\.bytes), command.isReadOnly ? .read : .write,
+                databaseKeys.map(\.bytes), command.isReadOnly ? .read : .write,
                 valueBytesMax: needsValues ? server.limits.replyBytesMax : nil, until: deadline)
             guard let lock else {
                 release()
@@ -105,15 +105,15 @@ struct AtomicRunner {
                 return try await runKeyByKey(Array(keys))
             }
             locks[database] = lock
-            for key in owned {
+            for key in databaseKeys {
                 let entry = lock[key.bytes]
                 if command.watched?.hasChanged(key, KeyVersion(entry)) == true { return .noList }
                 states[key] = KeyState(entry.held, server.limits.capped(byOwner: entry.valueBytesMax))
             }
         }
         let (reply, space) = try evaluate(states)
-        let isLate = ClusterClock.monotonicNanoseconds >= deadline + LockedKeys.commitNanosecondsMax
-        guard !isLate, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
+        let isPastDeadline = ClusterClock.monotonicNanoseconds >= deadline + LockedKeys.commitNanosecondsMax
+        guard !isPastDeadline, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }
         guard server.commits.enter() else { return .error("TRYAGAIN the server is stopping") }

@@ -18,7 +18,7 @@ extension Command {
     ]
 
     private static func hello(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
-        var version = session.version, index = 2, name: String?, isKnown = session.isAuthenticated
+        var version = session.version, index = 2, name: String?, isAuthenticated = session.isAuthenticated
         if arguments.count > 1 {
             guard let number = arguments.integer(1) else { throw CommandError("ERR Protocol version is not an integer or out of range") }
             guard let chosen = RespVersion(rawValue: Int(clamping: number)) else {
@@ -29,7 +29,7 @@ extension Command {
         while index < arguments.count {
             if arguments.has("AUTH", at: index), index + 2 < arguments.count {
                 try server.check(user: arguments.array(index + 1), password: arguments.array(index + 2))
-                isKnown = true
+                isAuthenticated = true
                 index += 3
             } else if arguments.has("SETNAME", at: index), index + 1 < arguments.count {
                 name = try clientName(arguments, at: index + 1)
@@ -38,7 +38,7 @@ extension Command {
                 throw CommandError("ERR Syntax error in HELLO option '\(arguments.text(index))'")
             }
         }
-        guard isKnown else {
+        guard isAuthenticated else {
             throw CommandError(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
             )

@@ -43,10 +43,10 @@ extension Command {
     static func names(_ arguments: Arguments) -> [ByteBuffer] { (2..<arguments.count).map { arguments.buffer($0) } }
 
     private static func hset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let isOlder = arguments.has("HMSET", at: 0)
-        guard arguments.count % 2 == 0 else { throw .wrongCount(isOlder ? "hmset" : "hset") }
+        let isHMSET = arguments.has("HMSET", at: 0)
+        guard arguments.count % 2 == 0 else { throw .wrongCount(isHMSET ? "hmset" : "hset") }
         let fields = stride(from: 2, to: arguments.count, by: 2).map { (arguments.buffer($0), arguments.buffer($0 + 1)) }
-        return KeyPlan(arguments.array(1), .setFields(fields) { isOlder ? .ok : .integer(Int64($0)) })
+        return KeyPlan(arguments.array(1), .setFields(fields) { isHMSET ? .ok : .integer(Int64($0)) })
     }
 
     private static func hget(_ arguments: Arguments) throws(CommandError) -> KeyPlan {

@@ -25,14 +25,14 @@ enum KeyListing {
 
     /// Filters keys by type. This reads their values, because the type is not stored anywhere else.
     private static func keep(_ keys: [[UInt8]], of type: String, in store: any KeyStore) async throws -> [[UInt8]] {
-        var kept: [[UInt8]] = []
+        var matching: [[UInt8]] = []
         for first in stride(from: 0, to: keys.count, by: typesMax) {
-            let asked = Array(keys[first..<min(first + typesMax, keys.count)])
-            for (key, value) in zip(asked, try await store.getMany(asked)) where value.map(CollectionValue.type) == type {
-                kept.append(key)
+            let batch = Array(keys[first..<min(first + typesMax, keys.count)])
+            for (key, value) in zip(batch, try await store.getMany(batch)) where value.map(CollectionValue.type) == type {
+                matching.append(key)
             }
         }
-        return kept
+        return matching
     }
 
     static func keys(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {

@@ -57,9 +57,9 @@ extension Command {
             arguments.array(1),
             change { list in
                 if list.isEmpty { return .noList }
-                let taken = isLeft ? Array(list.prefix(Int(count))) : list.suffix(Int(count)).reversed()
-                if isLeft { list.removeFirst(taken.count) } else { list.removeLast(taken.count) }
-                return .list(taken.map { .bytes($0) })
+                let popped = isLeft ? Array(list.prefix(Int(count))) : list.suffix(Int(count)).reversed()
+                if isLeft { list.removeFirst(popped.count) } else { list.removeLast(popped.count) }
+                return .list(popped.map { .bytes($0) })
             })
     }
 

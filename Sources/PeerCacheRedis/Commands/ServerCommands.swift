@@ -61,9 +61,9 @@ extension Command {
         case "LIST": return .list(all.map { .string($0.name.lowercased()) })
         case "INFO": return .list(names.isEmpty ? all.map(\.facts) : names.map { CommandTable.all.find($0)?.facts ?? .noList })
         case "DOCS":
-            let asked = names.isEmpty ? all : names.compactMap { CommandTable.all.find($0) }
+            let requested = names.isEmpty ? all : names.compactMap { CommandTable.all.find($0) }
             return .map(
-                asked.flatMap { command -> [Reply] in
+                requested.flatMap { command -> [Reply] in
                     [
                         .string(command.name.lowercased()),
                         .map([.string("summary"), .string(command.summary), .string("group"), .string(command.group.rawValue)]),

@@ -43,12 +43,12 @@ extension Command {
     private static let smembers = read { .set($0.fields.map { .bytes($0.name) }) }
 
     private static func spop(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let count = arguments.count == 2 ? 1 : arguments.integer(2) ?? -1, isOne = arguments.count == 2
+        let count = arguments.count == 2 ? 1 : arguments.integer(2) ?? -1, returnsSingle = arguments.count == 2
         guard count >= 0, arguments.count <= 3 else { throw CommandError("ERR value is out of range, must be positive") }
         return change(arguments) { hash throws(CommandError) in
-            let taken = hash.fields.shuffled().prefix(Int(count)).map(\.name)
-            _ = hash.remove(Set(taken))
-            return isOne ? taken.first.map { .bytes($0) } ?? .null : .set(taken.map { .bytes($0) })
+            let popped = hash.fields.shuffled().prefix(Int(count)).map(\.name)
+            _ = hash.remove(Set(popped))
+            return returnsSingle ? popped.first.map { .bytes($0) } ?? .null : .set(popped.map { .bytes($0) })
         }
     }
 
@@ -167,11 +167,11 @@ private struct SortedRange: Sendable {
             return
         }
         func bound(_ index: Int) throws(CommandError) -> (Double, Bool) {
-            let text = arguments.text(index), isOut = text.hasPrefix("(")
-            guard let score = Score.read(isOut ? String(text.dropFirst()) : text) else {
+            let text = arguments.text(index), isExclusive = text.hasPrefix("(")
+            guard let score = Score.read(isExclusive ? String(text.dropFirst()) : text) else {
                 throw CommandError("ERR min or max is not a float")
             }
-            return (score, isOut)
+            return (score, isExclusive)
         }
         let low = try bound(isReversed ? 3 : 2), high = try bound(isReversed ? 2 : 3)
         scores = (low.0, low.1, high.0, high.1)

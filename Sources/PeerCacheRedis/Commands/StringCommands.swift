@@ -67,8 +67,8 @@ extension Command {
         guard arguments.count > 2 else { return try get(arguments) }
         var ttl: Duration?, index = 2
         if !arguments.has("PERSIST", at: 2) {
-            guard let life = try Expiry.option(arguments, &index, "getex") else { throw .syntax }
-            ttl = life
+            guard let parsedTTL = try Expiry.option(arguments, &index, "getex") else { throw .syntax }
+            ttl = parsedTTL
         }
         guard index == arguments.count - 1 else { throw .syntax }
         return KeyPlan.change(arguments.array(1)) { [ttl] state throws(CommandError) in
@@ -94,7 +94,7 @@ extension Command {
     private static func set(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let key = arguments.array(1), value = arguments.buffer(2)
         if arguments.count == 3 { return KeyPlan(key, .store(value, ttl: nil)) }
-        var ttl: Duration?, condition: Condition?, keepsLife = false, returnsOld = false, index = 3
+        var ttl: Duration?, condition: Condition?, keepsTTL = false, returnsOld = false, index = 3
         while index < arguments.count {
             if arguments.has("NX", at: index), condition == nil {
                 condition = .ifAbsent
@@ -103,19 +103,19 @@ extension Command {
             } else if arguments.has("GET", at: index) {
                 returnsOld = true
             } else if arguments.has("KEEPTTL", at: index), ttl == nil {
-                keepsLife = true
-            } else if ttl == nil, !keepsLife, let life = try Expiry.option(arguments, &index, "set") {
-                ttl = life
+                keepsTTL = true
+            } else if ttl == nil, !keepsTTL, let parsedTTL = try Expiry.option(arguments, &index, "set") {
+                ttl = parsedTTL
             } else {
                 throw .syntax
             }
             index += 1
         }
-        if condition == nil, !keepsLife, !returnsOld { return KeyPlan(key, .store(value, ttl: ttl)) }
-        return KeyPlan.change(key) { [ttl, condition, keepsLife, returnsOld] state throws(CommandError) in
+        if condition == nil, !keepsTTL, !returnsOld { return KeyPlan(key, .store(value, ttl: ttl)) }
+        return KeyPlan.change(key) { [ttl, condition, keepsTTL, returnsOld] state throws(CommandError) in
             let old: Reply = returnsOld ? try state.string().map { .bytes($0) } ?? .null : .null
             if let condition, state.exists != (condition == .ifPresent) { return old }
-            if keepsLife { state.replace(value) } else { state.store(value, ttl: ttl) }
+            if keepsTTL { state.replace(value) } else { state.store(value, ttl: ttl) }
             return returnsOld ? old : .ok
         }
     }
@@ -181,10 +181,10 @@ extension Command {
     }
 
     private static func append(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let more = arguments.buffer(2)
+        let suffix = arguments.buffer(2)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
             var value = try state.string() ?? ByteBuffer()
-            value.writeImmutableBuffer(more)
+            value.writeImmutableBuffer(suffix)
             state.replace(value)
             return .integer(Int64(value.readableBytes))
         }

@@ -149,9 +149,9 @@ final class RedisHandler: ChannelInboundHandler {
                 return true
             }
             server.commands.wrappingAdd(1, ordering: .relaxed)
-            let isKnown = session.isAuthenticated
+            let wasAuthenticated = session.isAuthenticated
             perform(session.understand(parser.command, server), context)
-            if session.isAuthenticated != isKnown { parser.limits = session.isAuthenticated ? server.limits.parser : .stranger }
+            if session.isAuthenticated != wasAuthenticated { parser.limits = session.isAuthenticated ? server.limits.parser : .stranger }
             if output.buffer.readableBytes >= Self.outputBytes { flush(context) }
         }
         return false
@@ -171,19 +171,19 @@ final class RedisHandler: ChannelInboundHandler {
             if queue.isEmpty, runner.writeNow(plan, session.version, to: &output) { return }
             var progress = KeyRunner.Progress()
             if let reply = runner.runNow(plan, &progress) { return answer(reply) }
-            let concerned = queue.isEmpty ? self.access(plan.steps, database) : access
+            let keyAccess = queue.isEmpty ? self.access(plan.steps, database) : access
             if let kind = plan.batchKind {
-                add(plan.steps[0], to: kind, database, concerned)
+                add(plan.steps[0], to: kind, database, keyAccess)
             } else {
-                start(concerned, context) { [progress] in await runner.run(plan, progress) }
+                start(keyAccess, context) { [progress] in await runner.run(plan, progress) }
             }
         case .atomic(let command):
             // A script can use keys that it has not declared.
             let access = command.runsScript && command.keys.isEmpty ? .all : self.access(command.keys, isWrite: !command.isReadOnly)
             guard queue.mayStart(access) else { return blocked = (work, access) }
             start(access, context) { [server] in await AtomicRunner.run(command, on: server) }
-        case .task(let concern, let body):
-            let access = access(concern)
+        case .task(let scope, let body):
+            let access = access(scope)
             guard queue.mayStart(access) else { return blocked = (work, access) }
             start(access, context, body)
         case .transaction(let transaction):
@@ -196,8 +196,8 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
-    private func access(_ concern: Work.Concern) -> ReplyQueue.Access {
-        switch concern {
+    private func access(_ scope: Work.Concern) -> ReplyQueue.Access {
+        switch scope {
         case .nothing: .nothing
         case .all: .all
         case .some(let keys, let database, let isWrite): ReplyQueue.Access(keys: keys.map { hash($0, database) }, isWrite: isWrite)

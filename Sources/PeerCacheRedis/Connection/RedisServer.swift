@@ -81,9 +81,9 @@ final class RedisServer: Sendable {
     }
 
     /// Compares in constant time, so that the duration does not reveal how much of the password matched.
-    private static func isEqual(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-        var difference = one.count ^ other.count
-        for index in other.indices { difference |= Int(other[index] ^ (one.isEmpty ? 0 : one[index % one.count])) }
+    private static func isEqual(_ candidate: [UInt8], _ expected: [UInt8]) -> Bool {
+        var difference = candidate.count ^ expected.count
+        for index in expected.indices { difference |= Int(expected[index] ^ (candidate.isEmpty ? 0 : candidate[index % candidate.count])) }
         return difference == 0
     }
 }

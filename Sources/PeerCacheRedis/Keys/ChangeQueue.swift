@@ -37,7 +37,7 @@ final class ChangeQueue: Sendable {
         _ key: [UInt8], in store: any KeyStore, _ limits: ServerLimits, isScript: Bool = false, _ body: @escaping Body
     ) async throws -> [Reply] {
         let lane = Lane(key: key, isScript: isScript), deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
-        let turn = await withUnsafeContinuation { (continuation: UnsafeContinuation<Turn, Never>) in
+        let wakeup = await withUnsafeContinuation { (continuation: UnsafeContinuation<Turn, Never>) in
             let isFirst = waiting.withLock { waiting in
                 let isFirst = waiting[lane] == nil
                 if isFirst {
@@ -49,12 +49,12 @@ final class ChangeQueue: Sendable {
             }
             if isFirst { continuation.resume(returning: .lead([])) }
         }
-        switch turn {
+        switch wakeup {
         case .done(let result): return try result.get()
-        case .lead(var others):
-            defer { pass(lane, others) }
+        case .lead(var followers):
+            defer { pass(lane, followers) }
             do {
-                let bodies = [body] + others.map(\.body)
+                let bodies = [body] + followers.map(\.body)
                 func decide(_ held: HeldValue?) -> (KeyChange, [[Reply]]) {
                     var state = KeyState(held, limits), replies: [[Reply]] = []
                     let end = ClusterClock.monotonicNanoseconds + Self.nanosecondsMax
@@ -63,16 +63,18 @@ final class ChangeQueue: Sendable {
                 }
                 // The leader has waited longest, so its deadline is the earliest.
                 let replies = try await store.withDeadline(deadline) { try await store.changeOrRemove(key, decide) }
-                for (other, replies) in zip(others, replies.dropFirst()) { other.continuation.resume(returning: .done(.success(replies))) }
-                others.removeFirst(replies.count - 1)
+                for (follower, replies) in zip(followers, replies.dropFirst()) {
+                    follower.continuation.resume(returning: .done(.success(replies)))
+                }
+                followers.removeFirst(replies.count - 1)
                 return replies[0]
             } catch {
                 // If the leader timed out without writing anything, the updates whose deadline has not passed are retried.
                 let now = ClusterClock.monotonicNanoseconds, code = (error as? PeerCacheError)?.code
                 let mayRetry = now >= deadline && (code == .peerUnreachable || code == .overloaded)
-                let failed = mayRetry ? others.prefix { $0.deadline <= now } : others[...]
-                for other in failed { other.continuation.resume(returning: .done(.failure(error))) }
-                others.removeFirst(failed.count)
+                let failed = mayRetry ? followers.prefix { $0.deadline <= now } : followers[...]
+                for follower in failed { follower.continuation.resume(returning: .done(.failure(error))) }
+                followers.removeFirst(failed.count)
                 throw error
             }
         }

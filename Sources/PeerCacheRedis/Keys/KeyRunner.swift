@@ -35,12 +35,12 @@ struct KeyRunner: Sendable {
     func writeNow(_ plan: KeyPlan, _ version: RespVersion, to output: inout ReplyWriter) -> Bool {
         guard plan.steps.count == 1, case .text = plan.steps[0].operation else { return false }
         var isText = true
-        let isHeld = store.getNow(plan.steps[0].key) { value in
+        let isPresent = store.getNow(plan.steps[0].key) { value in
             isText = !CollectionValue.mayBe(value)
             if isText { output.write(value) }
         }
-        guard let isHeld, isText else { return false }
-        if !isHeld { output.writeNull(version) }
+        guard let isPresent, isText else { return false }
+        if !isPresent { output.writeNull(version) }
         return true
     }
 
@@ -205,11 +205,11 @@ struct KeyRunner: Sendable {
     private func read(_ open: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
         var rest = open[...], count = Self.firstRead, bytes = 0
         while !rest.isEmpty {
-            let asked = rest.prefix(count)
+            let batch = rest.prefix(count)
             rest = rest.dropFirst(count)
-            var values = [ByteBuffer?](repeating: nil, count: asked.count), failure: Reply?
-            do { values = try await store.getMany(asked.map { steps[$0].key }) } catch { failure = hide(error) }
-            for (index, value) in zip(asked, values) {
+            var values = [ByteBuffer?](repeating: nil, count: batch.count), failure: Reply?
+            do { values = try await store.getMany(batch.map { steps[$0].key }) } catch { failure = hide(error) }
+            for (index, value) in zip(batch, values) {
                 var state = state(value.map { HeldValue(value: $0, ttl: nil) })
                 replies[index] = failure ?? steps[index].operation.run(&state)
                 bytes += replies[index]?.byteCount ?? 0
@@ -235,12 +235,12 @@ struct KeyRunner: Sendable {
             }
             groups[place].append(index)
         }
-        let together = ReplyBytes()
+        let totalBytes = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
             var waiting = groups[...]
             func startNext() {
                 guard let group = waiting.popFirst() else { return }
-                tasks.addTask { (group, await run(group.map { steps[$0] }, of: steps[group[0]].key, together)) }
+                tasks.addTask { (group, await run(group.map { steps[$0] }, of: steps[group[0]].key, totalBytes)) }
             }
             for _ in 0..<Self.widthMax { startNext() }
             while let (group, results) = await tasks.next() {
@@ -251,8 +251,8 @@ struct KeyRunner: Sendable {
     }
 
     /// Runs the steps on one key as a single read or atomic change.
-    private func run(_ steps: [KeyStep], of key: [UInt8], _ together: ReplyBytes = .init()) async -> [Reply] {
-        let own = Atomic(0)
+    private func run(_ steps: [KeyStep], of key: [UInt8], _ totalBytes: ReplyBytes = .init()) async -> [Reply] {
+        let keyBytes = Atomic(0)
         do {
             if steps.count == 1, case .store(let value, let ttl) = steps[0].operation, ttl.map({ $0 > .zero }) ?? true {
                 try await store.set(key, value, ttl: ttl)
@@ -262,9 +262,9 @@ struct KeyRunner: Sendable {
                 var held: HeldValue?
                 do { held = try await store.get(key) } catch { if let failure = hide(error) { return steps.map { _ in failure } } }
                 var state = state(held)
-                return together.run(steps, &state, own)
+                return totalBytes.run(steps, &state, keyBytes)
             }
-            return try await changes.change(key, in: store, limits) { state in together.run(steps, &state, own) }
+            return try await changes.change(key, in: store, limits) { state in totalBytes.run(steps, &state, keyBytes) }
         } catch {
             let reply = Reply.error(CommandError(error).text)
             return steps.map { _ in reply }
@@ -304,13 +304,13 @@ final class ReadFailures: Sendable {
 private final class ReplyBytes: Sendable {
     private let sum = Atomic(0)
 
-    /// Runs the steps on one key. `own` tracks this key's share of the total, so that a retry is not counted twice.
-    func run(_ steps: [KeyStep], _ state: inout KeyState, _ own: borrowing Atomic<Int>) -> [Reply] {
-        sum.wrappingSubtract(own.exchange(0, ordering: .relaxed), ordering: .relaxed)
+    /// Runs the steps on one key. `keyBytes` tracks this key's share of the total, so that a retry is not counted twice.
+    func run(_ steps: [KeyStep], _ state: inout KeyState, _ keyBytes: borrowing Atomic<Int>) -> [Reply] {
+        sum.wrappingSubtract(keyBytes.exchange(0, ordering: .relaxed), ordering: .relaxed)
         var replies: [Reply] = []
         for step in steps {
             let reply = step.operation.run(&state), count = reply.byteCount
-            own.wrappingAdd(count, ordering: .relaxed)
+            keyBytes.wrappingAdd(count, ordering: .relaxed)
             let isTooLong = sum.wrappingAdd(count, ordering: .relaxed).newValue > Reply.bytesMax
             replies.append(isTooLong ? .tooLong : reply)
         }

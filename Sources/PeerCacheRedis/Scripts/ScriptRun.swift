@@ -22,8 +22,8 @@ struct ScriptRun: Sendable {
         return AtomicCommand(
             keys: keys.map { DatabaseKey($0, in: database) }, isReadOnly: isReadOnly, runsScript: true,
             body: { space throws(AtomicCommand.Interruption) in
-                let began = ClusterClock.monotonicNanoseconds, time = timeLeft.withLock { $0 }
-                defer { timeLeft.withLock { $0 -= .nanoseconds(ClusterClock.monotonicNanoseconds - began) } }
+                let startedAt = ClusterClock.monotonicNanoseconds, time = timeLeft.withLock { $0 }
+                defer { timeLeft.withLock { $0 -= .nanoseconds(ClusterClock.monotonicNanoseconds - startedAt) } }
                 return time > .zero ? try run(&space, within: time) : Self.timedOut
             })
     }
@@ -46,14 +46,14 @@ struct ScriptRun: Sendable {
         }
         if let interruption { throw interruption }
         // As in Redis, a script that throws keeps its writes. A script that exceeds a limit can stop anywhere, so it is rolled back.
-        let (reply, isKept): (Reply, Bool) =
+        let (reply, keepsWrites): (Reply, Bool) =
             switch end {
             case .returned(let reply): (reply, true)
             case .failed(let text): (.error(text), true)
             case .outOfMemory: (Self.outOfMemory, false)
             case .late, .stopped: (Self.timedOut, false)
             }
-        space.endSavepoint(rollingBack: !isKept)
+        space.endSavepoint(rollingBack: !keepsWrites)
         return reply
     }
 
