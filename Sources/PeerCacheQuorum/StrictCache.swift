@@ -39,7 +39,8 @@ struct StrictCache: Consistency, KeyHolder {
     private func noQuorum(to what: String) -> EngineError {
         EngineError(
             .quorumUnavailable,
-            "cache \"\(cache.name)\": too few of the key's \(scheme.copies) voters can be reached to \(what); nothing happened")
+            "Cache \"\(cache.name)\": too few of the key's \(scheme.copies) voters are reachable for a \(what) quorum. Nothing was changed."
+        )
     }
 
     // MARK: Reads
@@ -211,8 +212,8 @@ struct StrictCache: Consistency, KeyHolder {
             case .forgotten:
                 throw EngineError(
                     .indeterminate,
-                    "cache \"\(cache.name)\": fewer than \(scheme.ackedBy) of the key's voters kept the value (no room, its time is over, or the "
-                        + "cache is not registered there); the value, what was before, or none may be read")
+                    "Cache \"\(cache.name)\": fewer than \(scheme.ackedBy) voters stored the value (memory is full, the value expired, or "
+                        + "the cache is not registered there). Reads may return the new value, the previous one, or a miss.")
             case .noQuorum(let stamp): minted = stamp ?? minted
             case .cancelled: throw CancellationError()
             case .hit, .miss: break
@@ -226,7 +227,7 @@ struct StrictCache: Consistency, KeyHolder {
         if minted == nil { throw noQuorum(to: "write") }
         throw EngineError(
             .indeterminate,
-            "fewer than \(scheme.ackedBy) voters confirmed the write in time; it may take effect now, later or never")
+            "Fewer than \(scheme.ackedBy) voters acknowledged the write in time. It may take effect now, later or never.")
     }
 
     /// Always throws, because voters cannot detect a conflicting write between an update's quorum read and its quorum write.

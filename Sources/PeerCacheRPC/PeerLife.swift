@@ -159,7 +159,7 @@ package final class PeerLife: Sendable {
         while true {
             switch now {
             case .running, .alone, .stopping: return
-            case .stopped: throw EngineError(.shuttingDown, "the peer has stopped")
+            case .stopped: throw EngineError(.shuttingDown, "The peer has stopped.")
             case .searching:
                 guard await changes.wait(until: waitingEnds(ends), for: { !isSearching }) else { return try Task.checkCancellation() }
             case .idle, .starting:
@@ -167,7 +167,7 @@ package final class PeerLife: Sendable {
                     try Task.checkCancellation()
                     warnIfIdle()
                     throw EngineError(
-                        .notRunning, "the peer does not run: call `run()` in a task, or give the peer to a ServiceGroup")
+                        .notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
                 }
             }
         }
@@ -194,6 +194,6 @@ package final class PeerLife: Sendable {
     /// Logs a one-time warning if `run()` was never called, because web frameworks often hide the errors that operations throw.
     private func warnIfIdle() {
         guard case .idle = now, !hasWarned.exchange(true, ordering: .relaxed) else { return }
-        logger.warning("a cache is used, but its peer was never run: call `run()` in a task, or give the peer to a ServiceGroup")
+        logger.warning("A cache is in use, but its peer was never run; call `run()` in a task, or add the peer to a ServiceGroup")
     }
 }

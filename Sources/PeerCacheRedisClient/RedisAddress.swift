@@ -13,16 +13,16 @@ package struct RedisAddress: Sendable, Hashable {
         switch scheme {
         case "redis", "valkey": break
         case "rediss", "valkeys":
-            throw Self.problem("wants TLS, which the tier does not have: use redis:// on a network of your own, or to a tunnel here")
+            throw Self.problem("requires TLS, which the tier does not support: use redis:// on a private network or through a local tunnel")
         case _ where scheme.contains("sentinel"): throw Self.problem("names Sentinels: \(Self.oneServer)")
         case _ where scheme.contains("cluster"): throw Self.problem("names a cluster: \(Self.oneServer)")
-        case "unix", "redis+unix", "redis+socket": throw Self.problem("names a socket in the file system: use a port")
+        case "unix", "redis+unix", "redis+socket": throw Self.problem("names a Unix domain socket: use a TCP port")
         // No part of a malformed URL is quoted, because any part may be the password.
         default: throw Self.problem("has an unknown scheme")
         }
         var rest = url[colon.upperBound...]
         guard !rest.contains("?"), !rest.contains("#") else {
-            throw Self.problem("has options behind ? or #, which are not known here; in a password write %3F or %23")
+            throw Self.problem("has options after ? or #, which are not supported (in a password, escape them as %3F and %23)")
         }
         // Split at the last "@", because an unescaped password may contain more of them.
         if let at = rest.lastIndex(of: "@") {
@@ -60,17 +60,17 @@ package struct RedisAddress: Sendable, Hashable {
         }
         if !rest.isEmpty {
             guard rest.hasPrefix(":"), let number = Int(rest.dropFirst()), 1...65_535 ~= number else {
-                throw Self.problem("has something behind the host that is no port of 1...65535")
+                throw Self.problem("has text after the host that is not a port in 1...65535")
             }
             port = number
         }
         guard !host.isEmpty, !host.contains(where: \.isWhitespace) else { throw Self.problem("has no host") }
     }
 
-    package static let oneServer = "the tier needs the address of one server, or a name or proxy that always leads to the primary"
+    package static let oneServer = "the tier needs the address of one server, or a host name or proxy that always points to the primary"
 
     private static func problem(_ what: String) -> InvalidRedisURL {
-        InvalidRedisURL(description: "the URL \(what); write redis://user:password@host:6379/0")
+        InvalidRedisURL(description: "the URL \(what); the format is redis://user:password@host:6379/0")
     }
 
     /// Decodes percent escapes.
@@ -83,7 +83,7 @@ package struct RedisAddress: Sendable, Hashable {
             }
             let digits = String(Substring(rest.prefix(2)))
             guard digits.count == 2, digits.allSatisfy(\.isHexDigit), let code = UInt8(digits, radix: 16) else {
-                throw problem("has a percent sign in its user or password that is not followed by two hexadecimal digits; write %25 for it")
+                throw problem("has a percent sign in its user or password that is not followed by two hexadecimal digits; escape it as %25")
             }
             bytes.append(code)
             rest = rest.dropFirst(2)

@@ -98,7 +98,7 @@ private final class RedisReplies: ChannelInboundHandler, Sendable {
     private func take(_ state: inout State) throws -> [Waiter] {
         var done: [Waiter] = []
         while let reply = try parser.next(&state.input) {
-            guard !state.waiters.isEmpty else { throw RedisProtocolError(description: "the server sent a reply to nothing") }
+            guard !state.waiters.isEmpty else { throw RedisProtocolError(description: "the server sent an unsolicited reply") }
             let isComplete = state.waiters.modify(state.waiters.startIndex) { waiter in
                 waiter.replies.append(reply)
                 return waiter.replies.count == waiter.count

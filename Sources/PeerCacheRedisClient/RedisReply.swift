@@ -40,15 +40,15 @@ package struct RedisReplyParser: Sendable {
                 break
             }
             guard 0...Int64(bytesMax) ~= count else {
-                throw RedisProtocolError(description: "the server sent a string of \(count) bytes; up to \(bytesMax) were expected")
+                throw RedisProtocolError(description: "the server sent a string of \(count) bytes; the limit is \(bytesMax)")
             }
             guard rest.readableBytes >= Int(count) + 2 else { return nil }
             reply = .bytes(rest.readBytes(length: Int(count)) ?? [])
             guard rest.readInteger(as: UInt16.self) == 0x0D0A else {
-                throw RedisProtocolError(description: "a string of \(count) bytes does not end behind them")
+                throw RedisProtocolError(description: "the server sent a string of \(count) bytes that is not terminated by CRLF")
             }
         default:
-            throw RedisProtocolError(description: "it does not speak the protocol of Redis")
+            throw RedisProtocolError(description: "the server does not speak the Redis protocol")
         }
         input = rest
         return reply
@@ -58,20 +58,20 @@ package struct RedisReplyParser: Sendable {
     private func line(_ input: inout ByteBuffer) throws(RedisProtocolError) -> ByteBufferView? {
         guard let end = input.readableBytesView.prefix(Self.lineBytesMax).firstIndex(of: 0x0A) else {
             guard input.readableBytes < Self.lineBytesMax else {
-                throw RedisProtocolError(description: "the server sent a line without an end")
+                throw RedisProtocolError(description: "the server sent an unterminated line")
             }
             return nil
         }
         let count = end - input.readerIndex
         guard count >= 2, let line = input.readSlice(length: count - 1), input.readInteger(as: UInt16.self) == 0x0D0A else {
-            throw RedisProtocolError(description: "it does not speak the protocol of Redis")
+            throw RedisProtocolError(description: "the server does not speak the Redis protocol")
         }
         return line.readableBytesView
     }
 
     private func number(_ text: ByteBufferView) throws(RedisProtocolError) -> Int64 {
         guard text.count <= 20, let number = Int64(String(decoding: text, as: UTF8.self)) else {
-            throw RedisProtocolError(description: "the server sent a number that is none")
+            throw RedisProtocolError(description: "the server sent an invalid integer")
         }
         return number
     }

@@ -99,7 +99,7 @@ package final class RegionLink: Sendable {
                 }
             } catch {
                 logger.warning(
-                    "the way to another region ended, and begins anew", metadata: [LogKey.error.rawValue: "\(error)"])
+                    "Link to remote region failed; restarting it", metadata: [LogKey.error.rawValue: "\(error)"])
             }
             state.withLock { $0.observer = nil }
             try? await ClusterClock.sleep(for: .seconds(1))
@@ -321,7 +321,7 @@ package final class RegionLink: Sendable {
         if !isNews || cluster.tasks.isStopped { return }
         logger.log(
             level: isTold ? .info : .warning,
-            isTold ? "another region is told what is written here" : "another region does not answer: it is told later what is written here"
+            isTold ? "Remote region is reachable; sending invalidations" : "Remote region is unreachable; queuing invalidations"
         )
     }
 

@@ -87,7 +87,7 @@ extension Tier {
         let keys = [names.entry(key.bytes), names.floor]
         guard let values = await call({ try await $0.read(keys) }) else { return nil }
         guard values.count == keys.count else {
-            refuse("read(_:) of the store gave \(values.count) answers for \(keys.count) keys")
+            refuse("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
             return nil
         }
         let there = TierFloor(values[1], in: asked.name)

@@ -43,7 +43,7 @@ package final class RedisTierStore: TierBackend {
             let writes = try await open()
             guard reads.state == writes.state else {
                 writes.connection.close()
-                throw Problem(description: "two connections led to two servers: \(RedisAddress.oneServer)")
+                throw Problem(description: "two connections reached different servers: \(RedisAddress.oneServer)")
             }
             replace(with: Connections(reads: reads.connection, writes: writes.connection, script: writes.script))
             return writes.state
@@ -167,20 +167,20 @@ package final class RedisTierStore: TierBackend {
         if let role = info["role"], role != "master" { throw Problem(description: "this server is a replica: \(RedisAddress.oneServer)") }
         switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
         case ("", ""):
-            throw Problem(description: "INFO has neither run_id nor master_replid, so that nobody would notice when older data come back")
+            throw Problem(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
         case ("", let id), (let id, ""): return String(id)
         case (let run, let replication): return "\(run)\(Self.replication)\(replication)"
         }
     }
 
     private static func problem(_ reply: RedisReply) -> Problem {
-        guard case .error(let text) = reply else { return Problem(description: "the server gave an answer of another kind") }
+        guard case .error(let text) = reply else { return Problem(description: "the server sent a reply of an unexpected type") }
         let advice =
             switch text.prefix(while: { $0 != " " }) {
-            case "NOAUTH": "; give the URL a password: redis://:password@host"
+            case "NOAUTH": "; add a password to the URL: redis://:password@host"
             case "WRONGPASS": "; check the user and the password in the URL"
             case "NOPERM":
-                "; the user needs SELECT, INFO, GETRANGE, SET, DEL, EVALSHA and SCRIPT LOAD, for keys peercache:1:*; with a cluster of one server also CLUSTER INFO"
+                "; the user needs SELECT, INFO, GETRANGE, SET, DEL, EVALSHA and SCRIPT LOAD for keys peercache:1:*, and CLUSTER INFO on a single-node cluster"
             default: ""
             }
         return Problem(description: text + advice)
@@ -196,7 +196,7 @@ package final class RedisTierStore: TierBackend {
         }
         if warns {
             logger.warning(
-                "the tier's server has no room for new values: set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
+                "Tier server is out of memory; set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
         }
     }
 

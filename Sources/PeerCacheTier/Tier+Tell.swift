@@ -60,7 +60,7 @@ extension Tier {
                 return false
             }
             // The watermark belongs to a different dataset, so reconnect to read the dataset ID again.
-            if isOther { return refuse("other peers have found other data there") }
+            if isOther { return refuse("other peers found a different dataset in the store") }
         }
     }
 
@@ -145,7 +145,7 @@ extension Tier {
         let byteCount = entries.reduce(0) { $0 + $1.value.count }
         guard let answers = await call(sending: byteCount, { try await $0.write(entries) }) else { return false }
         guard answers.count == entries.count else {
-            refuse("write(_:) of the store gave \(answers.count) answers for \(entries.count) entries")
+            refuse("the store's write(_:) returned \(answers.count) results for \(entries.count) entries")
             return false
         }
         let refused = zip(entries, answers).filter { !$0.1 }.map(\.0)

@@ -158,7 +158,7 @@ package final class Tier: Plugin {
                 state.calls.contains { $0.value.end < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
             return (isLate, !isLate && !state.isStopped && state.link.connects(at: now))
         }
-        if isLate { return failed("it does not answer in time") }
+        if isLate { return failed("the store did not respond in time") }
         if connects {
             let task = tasks.start { await self.connect() }
             state.withLock { $0.connecting = task }
@@ -183,7 +183,7 @@ package final class Tier: Plugin {
             }
             guard isConnected else { return }
             linkChanges.notify()
-            logger.info("the tier is connected")
+            logger.info("Tier connected")
             found()
             tell()
         } catch {
@@ -212,7 +212,7 @@ package final class Tier: Plugin {
         }
         if let connecting { tasks.cancel(connecting) }
         for waiter in waiters { waiter() }
-        let message: Logger.Message = "the tier does not work: the peers go on without it, and try again"
+        let message: Logger.Message = "Tier is unavailable; continuing without it and retrying"
         logger.log(level: isNews ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 

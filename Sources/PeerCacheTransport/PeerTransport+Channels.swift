@@ -133,7 +133,7 @@ extension PeerTransport {
             state.shortageNotedAt = now
             return true
         }
-        if isDue { configuration.logger.warning("no further connection can be opened: \(shortage)") }
+        if isDue { configuration.logger.warning("Cannot open more connections: \(shortage)") }
         return true
     }
 
@@ -264,7 +264,7 @@ extension PeerTransport {
     func refusedFrame(_ error: WireError, from connection: PeerConnection?) {
         countsState.withLock { $0.framesRefused += 1 }
         configuration.logger.debug(
-            "frame refused",
+            "Rejected a frame",
             metadata: [LogKey.peer.rawValue: "\(connection.map { $0.peer.description } ?? "unknown")", LogKey.error.rawValue: "\(error)"])
     }
 }

@@ -52,8 +52,8 @@ package final class CacheRegistry: Sendable {
                 if isSame, existing.types == types || types == .untyped { return (existing, false) }
                 let message =
                     isSame
-                    ? "cache \"\(name)\" of \(types) was registered before as a cache of \(existing.types); use another name"
-                    : "cache \"\(name)\" was registered before under the same name in another Unicode form; write both alike"
+                    ? "Cache \"\(name)\" (\(types)) is already registered with different types (\(existing.types)). Use another name."
+                    : "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
                 return (make(EngineError(.incompatibleCache, message)), false)
             }
             let cache = make(nil)

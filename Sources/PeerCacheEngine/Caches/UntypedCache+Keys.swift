@@ -12,7 +12,7 @@ extension UntypedCache {
             try Task.checkCancellation()
             guard ClusterClock.monotonicNanoseconds < deadline.nanoseconds else {
                 throw EngineError(
-                    .peerUnreachable, "cache \"\(name)\": a member does not answer, or the members do not agree yet on who they are")
+                    .peerUnreachable, "Cache \"\(name)\": a member is not responding, or the member lists have not converged yet.")
             }
             // Wait briefly. An unresponsive member will soon be declared dead, and news of a new member will soon reach the others.
             _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 20_000_000)

@@ -186,7 +186,7 @@ extension UntypedCache {
         let deadline = try await prepare()
         guard key.count <= WireLimits.keyBytesMax else {
             throw EngineError(
-                .keyTooLong, "cache \"\(name)\": the key has \(key.count) bytes; the limit is \(WireLimits.keyBytesMax)")
+                .keyTooLong, "Cache \"\(name)\": the key has \(key.count) bytes; the limit is \(WireLimits.keyBytesMax).")
         }
         return deadline
     }
@@ -194,7 +194,7 @@ extension UntypedCache {
     func checkSize(_ value: ByteBuffer) throws {
         guard value.readableBytes <= cluster.valueBytesMax else {
             throw EngineError(
-                .valueTooLarge, "cache \"\(name)\": the value has \(value.readableBytes) bytes encoded; \(cluster.valueLimit)")
+                .valueTooLarge, "Cache \"\(name)\": the encoded value has \(value.readableBytes) bytes; \(cluster.valueLimit)")
         }
     }
 
@@ -212,7 +212,7 @@ extension UntypedCache {
 
 /// The underlying error of a load that was rejected because of overload. It is counted in `loadsRefused` only when a read gives up.
 struct TooManyLoads: Error, CustomStringConvertible {
-    var description: String { "too many loaders run (`limits.loadsMax`), or too many callers wait for the same one" }
+    var description: String { "Too many loaders are running (`limits.loadsMax`), or too many callers are waiting for one load." }
 }
 
 /// Error accounting. Every failure of an application's operation passes through here.

@@ -37,24 +37,24 @@ extension UntypedCache {
         case .unanswered(.overloaded):
             EngineError(
                 .overloaded,
-                "too many calls or bytes wait to be sent to peer \(other), or for its answers: send less at once, or raise `memory`, an eighth of "
-                    + "which is for what is on its way")
-        case .loadFailed(let text): EngineError(.loadFailed, "the loader of cache \"\(name)\" threw on peer \(other): \(text)")
-        case .timedOut(let text): EngineError(.loadTimedOut, "on peer \(other): \(text)")
-        case .refused(.overloaded): EngineError(.overloaded, "peer \(other) has too much to do")
+                "Too many requests or bytes are queued or in flight to peer \(other). Send less at once, or raise `memory`, an eighth of "
+                    + "which is reserved for data in flight.")
+        case .loadFailed(let text): EngineError(.loadFailed, "The loader of cache \"\(name)\" threw on peer \(other): \(text)")
+        case .timedOut(let text): EngineError(.loadTimedOut, "On peer \(other): \(text)")
+        case .refused(.overloaded): EngineError(.overloaded, "Peer \(other) is overloaded.")
         case .refused(.incompatible):
             EngineError(
                 .incompatibleCache,
-                "cache \"\(name)\" of \(types) has other types on peer \(other); give the new one another name, and set its `replaces`")
+                "Cache \"\(name)\" (\(types)) has different types on peer \(other). Rename the new cache and set its `replaces`.")
         case .refused(.unsupported):
             EngineError(
-                .incompatibleCache, "peer \(other) has an older version of the library, which cannot do this; deploy the new one there")
-        case .refused(.valueTooLarge): EngineError(.valueTooLarge, "peer \(other) refuses the value's size")
+                .incompatibleCache, "Peer \(other) runs an older version of PeerCache that does not support this operation. Upgrade it.")
+        case .refused(.valueTooLarge): EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large.")
         case .noLoader:
             EngineError(
-                .incompatibleCache, "peer \(other) has not registered cache \"\(name)\"; register the same caches on all peers")
-        case .refused(.shuttingDown): EngineError(.shuttingDown, "peer \(other) is stopping")
-        default: EngineError(.peerUnreachable, "peer \(other) answered \(response.status.map { "\($0)" } ?? "nothing")")
+                .incompatibleCache, "Peer \(other) has not registered cache \"\(name)\". Register the same caches on all peers.")
+        case .refused(.shuttingDown): EngineError(.shuttingDown, "Peer \(other) is shutting down.")
+        default: EngineError(.peerUnreachable, "Unexpected response from peer \(other): \(response.status.map { "\($0)" } ?? "none").")
         }
     }
 }

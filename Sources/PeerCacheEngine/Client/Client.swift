@@ -142,15 +142,15 @@ package struct KeyClient {
     /// Converts an error to `.indeterminate`, for a write whose earlier attempt may have taken effect.
     package static func unsure(_ error: any Error) -> any Error {
         guard let kind = error.coded?.kind, kind != .indeterminate else { return error }
-        return EngineError(.indeterminate, "an earlier attempt was sent and not answered", underlying: error)
+        return EngineError(.indeterminate, "An earlier attempt got no response and may have taken effect.", underlying: error)
     }
 
     package var nobodyOwns: EngineError {
         EngineError(
             .peerUnreachable,
             cluster.isObserver
-                ? "this observer has found no peer of the cluster: check `discovery`"
-                : "no peer holds slots: all have weight 0 or are leaving, or this one joins again")
+                ? "This observer has not found any peer of the cluster. Check `discovery`."
+                : "No peer owns any slots. All peers have weight 0 or are leaving, or this peer is rejoining the cluster.")
     }
 
     /// Handles a `notOwner` response. If the other peer has a different placement, the two synchronize their member lists.
@@ -198,7 +198,7 @@ extension FastCache {
 
     /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered() throws {
-        if needsAnswer { throw EngineError(.peerUnreachable, "cache \"\(cache.name)\": no peer that could have the value answers") }
+        if needsAnswer { throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": no replica of the key responded.") }
         if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
     }
 
@@ -258,7 +258,7 @@ extension FastCache {
                 if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(found) }
                 return .failed(.heldNowhere(isReached: cluster.isReached(silent)))
             case .load, .wait, .fail:
-                if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "the peer has stopped") }
+                if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
                 if cluster.isObserver, routing.placement.isEmpty { throw client.nobodyOwns }
                 try checkAnswered()
                 return .done(nil)
@@ -307,7 +307,7 @@ extension FastCache {
     ) async throws -> Found? {
         if let silent {
             cluster.logger.debug(
-                "owner does not answer", metadata: [LogKey.peer.rawValue: "\(silent)", LogKey.cache.rawValue: "\(cache.name)"])
+                "Key owner is not responding", metadata: [LogKey.peer.rawValue: "\(silent)", LogKey.cache.rawValue: "\(cache.name)"])
         }
         let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes), owner = silent ?? routing.owner(key.hash)
         for holder in routing.holders(key.hash, copies: cache.options.copies) where holder != silent {
@@ -401,22 +401,22 @@ extension FastCache {
         let silence = try silence(response, of: owner), mayHaveWritten = mayHaveWritten && silence != .unreachable
         let failure: PeerCallError? = if case .unanswered(let failure) = response { failure } else { nil }
         guard !cluster.tasks.isStopped else {
-            guard mayHaveWritten else { throw EngineError(.shuttingDown, "the peer has stopped") }
+            guard mayHaveWritten else { throw EngineError(.shuttingDown, "The peer has stopped.") }
             throw EngineError(
-                .indeterminate, "this peer stopped before peer \(owner), the key's owner, had confirmed the write", underlying: failure)
+                .indeterminate, "This peer stopped before the key's owner (peer \(owner)) acknowledged the write.", underlying: failure)
         }
         let error =
             mayHaveWritten
-            ? EngineError(.indeterminate, "peer \(owner), the key's owner, did not confirm the write", underlying: failure)
-            : EngineError(.peerUnreachable, "peer \(owner), the key's owner, cannot be reached, and none has taken its place")
+            ? EngineError(.indeterminate, "The key's owner (peer \(owner)) did not acknowledge the write.", underlying: failure)
+            : EngineError(.peerUnreachable, "The key's owner (peer \(owner)) is unreachable, and no other peer has taken over.")
         return .failed(.unanswered(silence, mayHaveWritten: mayHaveWritten), error)
     }
 
     private func tooLate(for owner: PeerID) -> EngineError {
         EngineError(
             .peerUnreachable,
-            "peer \(owner), the key's owner, reads requests later than requestTimeout (\(cluster.requestTimeout)), or the times of the two "
-                + "peers differ by that")
+            "The key's owner (peer \(owner)) read the request after requestTimeout (\(cluster.requestTimeout)) had passed, or the clocks "
+                + "of the two peers differ by that much.")
     }
 
     /// Returns the failed attempt for a key that this peer owns but cannot serve right now.

@@ -31,7 +31,7 @@ extension UntypedCache {
                     guard types.isVersioned == (version != nil) else {
                         throw EngineError(
                             .invalidConfiguration,
-                            "cache \"\(name)\" has versions of its data source: what is removed needs one; call remove(_:sourceVersion:)")
+                            "Cache \"\(name)\" uses source versions, so a removal needs one. Call remove(_:sourceVersion:).")
                     }
                     counters.add(.removes)
                 }
@@ -44,8 +44,8 @@ extension UntypedCache {
     package var cannotChange: EngineError {
         EngineError(
             .invalidConfiguration,
-            "cache \"\(name)\" is strict (readFrom + ackedBy > copies): its voters cannot compare and store in one step. Use a fast cache "
-                + "for what is updated in place, with copies 3 and ackedBy 2 if it should outlive a crash")
+            "Cache \"\(name)\" is strict (readFrom + ackedBy > copies), so it does not support atomic updates. Use a fast cache "
+                + "for values that are updated in place, with copies 3 and ackedBy 2 if they must survive a crash.")
     }
 
 }
@@ -124,7 +124,8 @@ extension FastCache {
 
     private func overtaken<Result>() -> KeyClient.Attempt<Result> {
         .failed(
-            .overtaken, EngineError(.overloaded, "cache \"\(cache.name)\": others changed the key first each time; nothing happened"))
+            .overtaken,
+            EngineError(.overloaded, "Cache \"\(cache.name)\": the update failed after repeated conflicts. Nothing was changed."))
     }
 
 }

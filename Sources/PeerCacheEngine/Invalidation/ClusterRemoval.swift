@@ -55,7 +55,7 @@ struct ClusterRemoval: Sendable {
             guard retryAt < deadline else {
                 throw EngineError(
                     .indeterminate,
-                    "cache \"\(cache.name)\": not every member acknowledged the removal within requestTimeout. Retry the call.")
+                    "Cache \"\(cache.name)\": not every member acknowledged the removal within requestTimeout. Retry the call.")
             }
             _ = await cluster.table.waitForChange(of: attempt.placement, deadlineNanoseconds: retryAt)
         }

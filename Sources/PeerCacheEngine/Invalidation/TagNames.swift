@@ -23,13 +23,13 @@ extension UntypedCache {
         guard tags != .tooMany else {
             throw EngineError(
                 .invalidConfiguration,
-                "cache \"\(name)\": the value has \(Set(names).count) tags, and the limit is \(ValueTags.countMax). Replace some with a common tag."
+                "Cache \"\(name)\": the value has \(Set(names).count) tags, and the limit is \(ValueTags.countMax). Replace some with a common tag."
             )
         }
         guard names.count <= LegacyTags.countMax || LegacyTags.fit(tags) || !cluster.hasLegacyTagMembers else {
             throw EngineError(
                 .incompatibleCache,
-                "cache \"\(name)\": the value has \(tags.count) tags, and a peer with an older version of PeerCache supports only "
+                "Cache \"\(name)\": the value has \(tags.count) tags, and a peer with an older version of PeerCache supports only "
                     + "\(LegacyTags.countMax). Upgrade all peers first.")
         }
         return tags

@@ -38,7 +38,7 @@ extension UntypedCache {
         if offers { return .lease(LoadLease(lender: .nobody)) }
         guard let loader else {
             // A stopped peer must not report a miss, because other peers may have the key and were not asked.
-            if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "the peer has stopped") }
+            if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
             return .found(nil)
         }
         return .found(try await load(key, by: loader, LoadKey(cache: index.value, bytes: key.bytes), replacing: nil))
@@ -103,7 +103,7 @@ extension UntypedCache {
         case .absent: .found(nil)
         case .lease(let lease): .lease(lease)
         case .tooLong, .unsettled: nil
-        case .refused: throw EngineError(.overloaded, "cache \"\(name)\": \(TooManyLoads())", underlying: TooManyLoads())
+        case .refused: throw EngineError(.overloaded, "Cache \"\(name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
         case .failed(let error): throw error
         }
     }

@@ -10,7 +10,7 @@ package enum Recalled: Sendable {
 
 /// The error for a load that returned a lower source version than the stored value has.
 struct OutdatedSource: Error, CustomStringConvertible {
-    var description: String { "the loader brought a lower source version than the one that is held" }
+    var description: String { "The loader returned a lower source version than the cached one." }
 }
 
 /// The special cases of a load: results that cannot be stored, stale values that replace a failed load, and refreshes.
@@ -27,7 +27,7 @@ extension UntypedCache {
         counters.add(.valuesTooLarge)
         guard !hasWarnedOfSize.exchange(true, ordering: .relaxed) else { return }
         cluster.logger.warning(
-            "a loaded value is too large to be stored, so it is loaded for each read",
+            "Loaded value is too large to store; every read will load it again",
             metadata: [
                 LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(byteCount) bytes encoded; \(cluster.valueLimit)",
             ])

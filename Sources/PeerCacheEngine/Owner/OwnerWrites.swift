@@ -171,7 +171,7 @@ extension KeyOwner {
     }
 
     package var unconfirmed: EngineError {
-        EngineError(.indeterminate, "fewer than \(cache.options.ackedBy) holders confirmed the write in time")
+        EngineError(.indeterminate, "Fewer than \(cache.options.ackedBy) replicas acknowledged the write in time.")
     }
 
 }

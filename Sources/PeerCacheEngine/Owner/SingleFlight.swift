@@ -279,7 +279,7 @@ package final class SingleFlight: Sendable {
 
     package var count: Int { state.withLock { $0.coalescer.count } }
 
-    private static var stopped: EngineError { EngineError(.shuttingDown, "the peer has stopped") }
+    private static var stopped: EngineError { EngineError(.shuttingDown, "The peer has stopped.") }
 
     // MARK: Effects
 
@@ -302,9 +302,9 @@ package final class SingleFlight: Sendable {
             case .timeOut(let waiters, let key, let lease):
                 cancel(lease)
                 let message =
-                    "the loader of cache \"\(cache)\" did not end within loadTimeout (\(timeout)) for key "
-                    + "\(KeyText(key.bytes, isSecret: keysAreSecret.load(ordering: .relaxed))); "
-                    + "does it read this key through the cache? Then it waits for itself"
+                    "The loader of cache \"\(cache)\" did not finish within loadTimeout (\(timeout)) for key "
+                    + "\(KeyText(key.bytes, isSecret: keysAreSecret.load(ordering: .relaxed))). "
+                    + "Check that it does not read the same key through the cache, which would deadlock."
                 answer(waiters, .failed(EngineError(.loadTimedOut, message)))
             case .cancelLoader(let lease): cancel(lease)
             case .refuse(let waiter): answer([waiter], .refused)

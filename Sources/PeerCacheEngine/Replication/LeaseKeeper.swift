@@ -118,7 +118,7 @@ package final class LeaseKeeper: Sendable {
                 && exchange(&state.loggedGeneration, with: state.lease.generation) != state.lease.generation
         }
         guard isNew else { return }
-        logger.notice("continuing without a majority of the cluster; if the other peers return, their values replace those written here")
+        logger.notice("Continuing without a majority of the cluster; if the other peers return, their values replace those written here")
     }
 
     private func sendRenewals() {

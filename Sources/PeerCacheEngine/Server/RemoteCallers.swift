@@ -66,13 +66,13 @@ package final class RemoteCallers: Sendable {
     /// - Parameter isForOwner: Whether only the owner of a key may serve the request.
     package func accept(_ message: IncomingMessage, isForOwner: Bool) -> CacheRequest? {
         guard let cache = caches[message.cache] else {
-            warn(of: message, "another peer uses a cache that is not registered here; register the same caches on all peers")
+            warn(of: message, "Another peer uses a cache that is not registered here; register the same caches on all peers")
             message.reply.send(.noLoader())
             return nil
         }
         // A versioned cache also rejects untyped callers, because their values do not begin with a source version.
         guard cache.takes(types: message.fingerprint), !(isForOwner && message.fingerprint == 0 && cache.types.isVersioned) else {
-            warn(of: message, "another peer uses other types for a cache; give the new one another name, and set its `replaces`")
+            warn(of: message, "Another peer uses different types for a cache; rename the new cache and set its `replaces`")
             message.reply.refuse(.incompatible)
             return nil
         }

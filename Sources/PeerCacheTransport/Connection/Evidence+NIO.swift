@@ -50,9 +50,9 @@ extension IOError {
     /// Describes the resource that is lacking for a new connection and which limit to raise, or is `nil` for other errors.
     var shortage: String? {
         switch errnoCode {
-        case EMFILE: "this process has all \(sysconf(CInt(_SC_OPEN_MAX))) files open that it may have; raise that limit (ulimit -n)"
-        case ENFILE: "the system has no file descriptor left; raise its limit (fs.file-max)"
-        case ENOBUFS, ENOMEM: "the system has no memory left for it"
+        case EMFILE: "the process has reached its limit of \(sysconf(CInt(_SC_OPEN_MAX))) open files; raise the limit (ulimit -n)"
+        case ENFILE: "the system is out of file descriptors; raise the limit (fs.file-max)"
+        case ENOBUFS, ENOMEM: "the system is out of memory"
         default: nil
         }
     }

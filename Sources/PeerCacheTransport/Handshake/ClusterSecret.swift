@@ -17,7 +17,7 @@ package struct ClusterSecret: Sendable, Redacted {
         guard bytes.count >= Self.byteCountMin else {
             throw SecurityConfigurationError(
                 message:
-                    "security: the shared secret has \(bytes.count) bytes; it needs at least \(Self.byteCountMin), better 32 random ones")
+                    "security: the shared secret has \(bytes.count) bytes; it needs at least \(Self.byteCountMin), ideally 32 random bytes")
         }
         key = SecretBytes(bytes)
     }
@@ -28,7 +28,7 @@ package struct ClusterSecret: Sendable, Redacted {
         guard text.first?.isWhitespace != true, text.last?.isWhitespace != true else {
             throw SecurityConfigurationError(
                 message:
-                    "security: the shared secret begins or ends with white space or a newline, as one that was read from a file does; trim it"
+                    "security: the shared secret begins or ends with white space or a newline, as is common in files; trim it"
             )
         }
         try self.init(Array(text.utf8))
@@ -61,7 +61,8 @@ package struct KeyRing: Sendable, Redacted {
     package init(current: ClusterSecret, accepting: [ClusterSecret] = []) throws(SecurityConfigurationError) {
         guard accepting.count <= Self.acceptingMax else {
             throw SecurityConfigurationError(
-                message: "security: \(accepting.count) accepted secrets beside the current one; at most \(Self.acceptingMax) are allowed")
+                message:
+                    "security: \(accepting.count) secrets are accepted in addition to the current one; the limit is \(Self.acceptingMax)")
         }
         self.current = current
         self.accepting = accepting

@@ -76,8 +76,9 @@ extension Cryptography {
     static func check() throws(SecurityConfigurationError) {
         guard let problem = peercache_libcrypto_problem() else { return }
         throw SecurityConfigurationError(
-            message: "PeerCache needs libcrypto of OpenSSL 3 or later (\(String(cString: problem))): install the package libssl3 "
-                + "(Debian, Ubuntu) or openssl-libs (Fedora, Red Hat), or build with PeerCache's trait SwiftCrypto, which does without")
+            message: "PeerCache needs libcrypto from OpenSSL 3 or later (\(String(cString: problem))). Install the package libssl3 "
+                + "(Debian, Ubuntu) or openssl-libs (Fedora, Red Hat), or build with PeerCache's SwiftCrypto trait, which does not need it."
+        )
     }
 
     package static func sha1(_ bytes: [UInt8]) -> [UInt8] { digest("SHA1", bytes, byteCount: 20) }
@@ -104,7 +105,7 @@ extension Cryptography {
     /// Traps on failure, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. It occurs only if
     /// memory runs out or ``check()`` was skipped.
     private static func need(_ succeeded: Bool) {
-        if !succeeded { preconditionFailure("libcrypto has no memory") }
+        if !succeeded { preconditionFailure("libcrypto is out of memory") }
     }
 
     /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would make it zero.

@@ -42,7 +42,7 @@ package struct HandshakeConfiguration: Sendable {
         try Cryptography.check()
         guard 1...Self.clusterBytesMax ~= cluster.utf8.count else {
             throw SecurityConfigurationError(
-                message: "cluster: the name has \(cluster.utf8.count) bytes; allowed are 1...\(Self.clusterBytesMax)")
+                message: "cluster: the name has \(cluster.utf8.count) bytes; it must have 1...\(Self.clusterBytesMax)")
         }
         guard me != .none else { throw SecurityConfigurationError(message: "peer id: zero is reserved for \"no peer\"") }
         self.cluster = cluster

@@ -27,7 +27,8 @@ package struct HashKey: Sendable, Redacted {
         case (nil, .sharedSecret(let ring)):
             guard ring.accepting.isEmpty else {
                 throw SecurityConfigurationError(
-                    message: "hashKey: not set, but must be with several secrets, else the next rotation moves every key; "
+                    message:
+                        "hashKey: not set, but required with several secrets, because the next rotation would otherwise move every key; "
                         + "set it to the bytes of the first secret this cluster used")
             }
             root = ring.current

@@ -27,7 +27,7 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
     }
 
     fileprivate static func noAnswer(_ host: String) -> AddressResolutionError {
-        AddressResolutionError(host: host, reason: "no answer in time", isNameUnknown: false)
+        AddressResolutionError(host: host, reason: "the lookup timed out", isNameUnknown: false)
     }
 }
 

@@ -8,14 +8,14 @@ package struct CertificateNames: Sendable {
     package init(_ texts: [String]) throws(SecurityConfigurationError) {
         guard 1...Self.countMax ~= texts.count else {
             throw SecurityConfigurationError(
-                message: "security: .mutualTLS has \(texts.count) names; give 1...\(Self.countMax) that certificates of peers may have")
+                message: "security: .mutualTLS has \(texts.count) names; list 1...\(Self.countMax) names to accept in peer certificates")
         }
         var names: Set<String> = []
         for text in texts {
             guard let name = Self.normal(text.utf8), Self.isPattern(name) else {
                 throw SecurityConfigurationError(
                     message:
-                        "security: \"\(text)\" is no name of a certificate; use a DNS name, for example \"cache.internal\" or \"*.cache.internal\""
+                        "security: \"\(text)\" is not a certificate name; use a DNS name such as \"cache.internal\" or \"*.cache.internal\""
                 )
             }
             names.insert(name)

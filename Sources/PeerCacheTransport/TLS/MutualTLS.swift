@@ -67,7 +67,7 @@ package final class MutualTLS: Sendable {
             guard contents != state.withLock({ $0.contents }) else { return }
             let context = try contents.context(files, logger)
             state.withLock { $0 = State(contents: contents, context: context) }
-            logger.info("new connections use the renewed certificate files", metadata: ["peercache.file": "\(files.certificate)"])
+            logger.info("Reloaded the certificate files; new connections use them", metadata: ["peercache.file": "\(files.certificate)"])
         } catch {
             let isNew = state.withLock { state in
                 defer { state.problem = error.message }
@@ -75,7 +75,7 @@ package final class MutualTLS: Sendable {
             }
             if isNew {
                 logger.warning(
-                    "the certificate files have changed, and the old ones stay in use", metadata: [LogKey.error.rawValue: "\(error)"])
+                    "Failed to reload the changed certificate files; keeping the old ones", metadata: [LogKey.error.rawValue: "\(error)"])
             }
         }
     }
@@ -112,7 +112,7 @@ private struct Contents: Equatable {
         // The PEM parser skips a block whose first line begins with a byte-order mark. Concatenated files can have several marks.
         do { bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: []) } catch {
             throw SecurityConfigurationError(
-                message: "security: \(what) in \"\(path)\" cannot be read (\(error)); write the path of a PEM file")
+                message: "security: \(what) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file")
         }
         guard !bytes.isEmpty else {
             throw SecurityConfigurationError(message: "security: \(what) should be in \"\(path)\", which is empty")
@@ -163,10 +163,11 @@ private struct Contents: Equatable {
         let context: NIOSSLContext
         do { context = try NIOSSLContext(configuration: configuration) } catch {
             throw SecurityConfigurationError(
-                message: "security: the key in \"\(files.key)\" is not that of \"\(files.certificate)\" (\(error))")
+                message: "security: the key in \"\(files.key)\" does not match the certificate in \"\(files.certificate)\" (\(error))")
         }
         if let leaf = chain.first, leaf.notValidAfter < Int(Date().timeIntervalSince1970) {
-            logger.warning("this peer's certificate has expired, so others refuse it", metadata: ["peercache.file": "\(files.certificate)"])
+            logger.warning(
+                "This peer's certificate has expired; other peers will reject it", metadata: ["peercache.file": "\(files.certificate)"])
         }
         return context
     }
@@ -181,7 +182,7 @@ package final class MutualTLS: Sendable {
     ) throws(SecurityConfigurationError) {
         throw SecurityConfigurationError(
             message:
-                "security: .mutualTLS needs the package's trait TLS: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS")
+                "security: .mutualTLS needs the package's TLS trait: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS")
     }
 
     package func follow() async {}

@@ -45,14 +45,14 @@ import PeerCacheTestTraits
         close(free)
         let before = try setLimit(rlim_t(free + 1))
         let peer = Result { try RawPeer(port: bench.port) }  // Uses the last descriptor.
-        func warnings() -> [String] { lines.all.filter { $0.contains("no further connection") } }
+        func warnings() -> [String] { lines.all.filter { $0.contains("Cannot open more connections") } }
         let isWarned = try await eventually { !warnings().isEmpty }
         let begin = try await cpuSeconds(of: group.next())
         try await Task.sleep(for: .seconds(1))
         let used = try await cpuSeconds(of: group.next()) - begin
         _ = try setLimit(before)
         #expect(isWarned)
-        #expect(warnings().count == 1 && warnings()[0].contains(" \(free + 1) files"), "\(lines.all)")
+        #expect(warnings().count == 1 && warnings()[0].contains(" \(free + 1) open files"), "\(lines.all)")
         #expect(used < 0.1, "the event loop was busy for \(used) of 1 s")
         let connected = UncheckedBox(try peer.get())
         #expect(try await RawPeer.blocking { connected.value.write(introduction) && connected.value.readAnswer() })
