@@ -196,7 +196,7 @@ package struct ByteCache: Sendable {
 
     func refuseVersions(of core: UntypedCache) throws {
         guard core.types.isVersioned else { return }
-        throw PeerCacheError(.incompatibleCache, "cache \"\(core.name)\" has versions of its data source, which plain bytes do not have")
+        throw PeerCacheError(.incompatibleCache, "Cache \"\(core.name)\" uses source versions, so it cannot be accessed as plain bytes.")
     }
 }
 

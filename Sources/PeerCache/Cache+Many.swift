@@ -110,8 +110,8 @@ extension Cache {
         core.failed(
             PeerCacheError(
                 .ambiguousKeys,
-                "cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: core.keysAreSecret)) was asked for in two Unicode forms, which are different keys that Swift holds for equal; "
-                    + "normalise keys that come from outside"))
+                "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: core.keysAreSecret)) was requested in two Unicode forms. "
+                    + "They are different keys, although Swift treats them as equal. Normalise keys from external input."))
     }
 }
 

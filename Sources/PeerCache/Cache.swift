@@ -97,7 +97,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     }
 
     func encodingFailed(_ error: any Error) -> PeerCacheError {
-        PeerCacheError(.encodingFailed, "cache \"\(name)\": the codec \"\(codec.name)\" threw", underlying: error)
+        PeerCacheError(.encodingFailed, "Cache \"\(name)\": the codec \"\(codec.name)\" failed to encode the value.", underlying: error)
     }
 
     /// Removes a key. Once this returns, the owner no longer has the value, and no load that started earlier can restore it. The removal
@@ -129,8 +129,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
             throw PeerCacheError(
                 .invalidConfiguration,
                 version == nil
-                    ? "cache \"\(name)\" has versions of its data source: call remove(_:sourceVersion:) with the version of the change"
-                    : "cache \"\(name)\" has no versions of its data source: its codec must be versioned(by:)")
+                    ? "Cache \"\(name)\" uses source versions. Call remove(_:sourceVersion:) with the version of the change."
+                    : "Cache \"\(name)\" does not use source versions. To enable them, create its codec with versioned(by:).")
         }
     }
 
@@ -255,7 +255,7 @@ extension Cache {
                 if let box { return box.value }
                 core.counters.add(.decodeFailures)
                 core.cluster.logger.debug(
-                    "stored value cannot be decoded",
+                    "Failed to decode a stored value",
                     metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
                 return nil
             }

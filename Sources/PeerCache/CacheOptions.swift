@@ -132,11 +132,11 @@ public struct CacheOptions: Sendable, Hashable {
             try check(isValid, "replaces", "\"\(replaces)\"", "use the cache's former name, and give this cache a new one")
         }
         try check(1...Self.copiesMax ~= copies, "copies", copies, "use 1...\(Self.copiesMax)")
-        try check(1...copies ~= readFrom, "readFrom", readFrom, "use 1...\(copies): not more holders than `copies`")
-        try check(1...copies ~= ackedBy, "ackedBy", ackedBy, "use 1...\(copies): not more holders than `copies`")
+        try check(1...copies ~= readFrom, "readFrom", readFrom, "use 1...\(copies), because it cannot exceed `copies`")
+        try check(1...copies ~= ackedBy, "ackedBy", ackedBy, "use 1...\(copies), because it cannot exceed `copies`")
         try check(
             readFrom == 1 || scheme != nil, "readFrom", readFrom,
-            "reads from several holders want readFrom + ackedBy above `copies` (\(copies)); raise `ackedBy`, or use 1")
+            "reading from several replicas requires readFrom + ackedBy > `copies` (\(copies)); raise `ackedBy`, or use 1")
         if let memoryMax {
             try check(
                 memoryMax.bytes >= ByteStore.quotaMin, "memoryMax", "\(memoryMax.bytes) bytes",
@@ -144,13 +144,13 @@ public struct CacheOptions: Sendable, Hashable {
         }
         try check(
             tier != true || scheme == nil, "tier", true,
-            "a strict cache (readFrom + ackedBy > copies) cannot use one, as it could return what was replaced; use nil or false")
-        try check(nearLife >= .zero, "nearFor", nearLife, "use zero (no near copies) or more")
-        try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (none) or one hit in up to 1000000000")
+            "a strict cache (readFrom + ackedBy > copies) cannot use a tier, which could return stale values; use nil or false")
+        try check(nearLife >= .zero, "nearFor", nearLife, "use zero (no near cache) or more")
+        try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (no sampling) or 1...1000000000")
         try check(
             loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")
-        if let refreshAt { try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a share of the time to live, 0..<1, or nil") }
-        try check(0..<1 ~= ttlJitter, "ttlJitter", ttlJitter, "use a share of the time to live, 0..<1")
+        if let refreshAt { try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a fraction of the TTL, 0..<1, or nil") }
+        try check(0..<1 ~= ttlJitter, "ttlJitter", ttlJitter, "use a fraction of the TTL, 0..<1")
         if let softTimeout { try check(softTimeout >= .zero, "softTimeout", softTimeout, "use zero or more, or nil") }
         try check(.zero ... .seconds(600) ~= sourceLag, "sourceLag", sourceLag, "use zero...10 min")
         let year = Duration.seconds(365 * 86_400)

@@ -17,7 +17,7 @@ extension CachePeer {
     public func run() async throws {
         guard cluster.life.start() else {
             if cluster.life.isStoppedUnrun { return }
-            throw PeerCacheError(.alreadyRunning, "run() was called before; make a new CachePeer to run again")
+            throw PeerCacheError(.alreadyRunning, "run() was already called. Create a new CachePeer to run again.")
         }
         defer { end() }
         if let problem = engine.caches.problem { throw PeerCacheError.converting(problem) }
@@ -36,12 +36,12 @@ extension CachePeer {
                     guard newIDs < Self.newIDsMax else {
                         throw PeerCacheError(
                             .duplicateIdentity,
-                            "\(newIDs + 1) times another process had this peer's id: check whether running machines are copied")
+                            "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned.")
                     }
                     newIDs += 1
                 case .wrongTime:
                     cluster.logger.warning(
-                        "the clock was ahead when this peer started: it takes over the others' time and starts anew, empty")
+                        "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store")
                 }
                 try takeNewID()
             }
@@ -71,10 +71,10 @@ extension CachePeer {
         let metadata: Logger.Metadata = [LogKey.cluster.rawValue: "\(configuration.cluster)"]
         switch configuration.security?.kind {
         case .insecure?:
-            cluster.logger.warning("security is off: everybody who reaches the port can read and write the caches", metadata: metadata)
+            cluster.logger.warning("Security is disabled; anyone who can reach the port can read and write the caches", metadata: metadata)
         case .sharedSecret(let secret, _)? where secret.utf8.count < 32:
             cluster.logger.warning(
-                "the shared secret is short, so that whoever records a connection may find it out; use what `openssl rand -hex 32` prints",
+                "Shared secret is short and could be recovered from recorded traffic; generate one with `openssl rand -hex 32`",
                 metadata: metadata)
         case .sharedSecret?, .mutualTLS?, nil: break
         }
@@ -98,7 +98,7 @@ extension CachePeer {
         let identity = identity.withLock { $0 }, transport = identity.transport
         let address = try await start(transport)
         cluster.logger.info(
-            "cache peer runs",
+            "Cache peer started",
             metadata: [
                 LogKey.cluster.rawValue: "\(configuration.cluster)", LogKey.peer.rawValue: "\(cluster.me)",
                 LogKey.address.rawValue: cluster.isObserver ? "none, an observer" : "\(address)",
@@ -163,7 +163,7 @@ extension CachePeer {
         let validated = try configuration.validated(me: new)
         engine.updater.startOver(as: new)
         identity.withLock { $0 = Self.identity(validated.transport, cluster, engine.makeRequestHandler(), broadcast) }
-        cluster.logger.warning("cache peer has a new id", metadata: [LogKey.peer.rawValue: "\(new)"])
+        cluster.logger.warning("Cache peer has a new ID", metadata: [LogKey.peer.rawValue: "\(new)"])
         broadcast.send(.duplicateIdentity(old: old.description, new: new.description)) { [] }
     }
 
@@ -176,7 +176,7 @@ extension CachePeer {
         } catch let error as BindError {
             throw PeerCacheError(
                 .addressUnavailable,
-                "bind: cannot listen at \(error.address); use a port that no other process has, and an address of this machine",
+                "bind: cannot listen on \(error.address). Use a free port and an address of this machine.",
                 underlying: error.underlying)
         } catch {
             await transport.stop()
@@ -199,21 +199,21 @@ extension CachePeer {
         let isHandedOver = await handOver(transport, others, deadline)
         if await !engine.pendingRemovals.drain(within: .seconds(1)) {
             cluster.logger.warning(
-                "outdated values may be read until their ttl: this peer ends before the owners of invalidated keys have answered",
+                "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
                 metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.waiting)"])
         }
         for plugin in engine.plugins.all { await plugin.drain() }
         engine.cancelTasks()
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
-        if isHandedOver { return cluster.logger.info("cache peer has left", metadata: metadata) }
+        if isHandedOver { return cluster.logger.info("Cache peer has left", metadata: metadata) }
         cluster.logger.warning(
-            "cache peer has left without handing over, and \(valuesOnlyHere) values that only it held are lost: \(causeOfFailedHandoff)",
+            "Cache peer has left without completing the handoff and lost \(valuesOnlyHere) unreplicated values: \(causeOfFailedHandoff)",
             metadata: metadata)
     }
 
     private var causeOfFailedHandoff: String {
-        if Task.isCancelled { return "the task of run() was cancelled; stop() hands over" }
+        if Task.isCancelled { return "the task that called run() was cancelled; call stop() to hand off first" }
         guard voters.owedCount > 0, !engine.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }

@@ -187,7 +187,7 @@ extension CachePeer {
         }
         if routing.view == nil { reasons.append("no member list yet") }
         for value in everywhereValues.all where value.ageMilliseconds == nil {
-            reasons.append("no value yet of \"\(value.name)\"")
+            reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")
         }
         if cluster.isObserver {
             if cluster.directory.all().isEmpty { reasons.append("no connection to any peer") }
@@ -205,10 +205,10 @@ extension CachePeer {
                 transport.isSearching
                     ? "only newly started peers have been found, so the search continues"
                     : "other peers have been found and are being placed")
-        case .searching: reasons.append("the addresses that `discovery` names are being tried")
-        case .unlisted: reasons.append("`discovery` does not name this peer yet, so it may not know others either: for up to 40 seconds")
-        case .undiscovered: reasons.append("`discovery` has not answered yet: the log says why")
-        case .foreign(let address, let reason): reasons.append("no other peer was found, and \(address) answers: \(reason.advice)")
+        case .searching: reasons.append("trying the addresses from `discovery`")
+        case .unlisted: reasons.append("`discovery` does not list this peer yet and may be incomplete; waiting up to 40 seconds")
+        case .undiscovered: reasons.append("`discovery` has not returned a result yet; see the log for the cause")
+        case .foreign(let address, let reason): reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
         }
         let needed = engine.caches.all.compactMap { $0.scheme?.votersMin }.max() ?? 0, placed = routing.placement.members.count
         if placed > 0, placed < needed { reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)") }
@@ -219,7 +219,7 @@ extension CachePeer {
         if slots.unsettled > 0 { reasons.append("\(slots.unsettled) slots are being fetched from other peers") }
         let silent = voters.silentCount
         if silent > 0 { reasons.append("this peer does not vote yet on \(silent) slots of strict caches") }
-        if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a copy that missed a write and has not been told") }
+        if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified") }
         return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
     }
 }

@@ -110,7 +110,7 @@ extension Settings {
                 }
                 let address = try endpoint(name, of: "dns", advice: "write NAME:PORT, or the name of an SRV record, which begins with _")
                 return .dns(address.host, port: address.port)
-            case (_?, _?): throw Self.problem("both \(spelled("peers")) and \(spelled("dns")) say where the peers are; leave one out")
+            case (_?, _?): throw Self.problem("both \(spelled("peers")) and \(spelled("dns")) are set; use only one of them")
             }
         }
     }
@@ -145,7 +145,7 @@ extension Settings {
             }
             if addresses.isEmpty { return [:] }
             guard let own = text("region") else {
-                throw Self.problem("\(spelled("otherRegion")) needs \(spelled("region")), the name by which the others know this region")
+                throw Self.problem("\(spelled("otherRegion")) needs \(spelled("region")), the name that other regions use for this one")
             }
             if addresses[own] != nil { throw wrong("otherRegion", "\(own) is this region itself (\(spelled("region"))); leave it out") }
             return addresses.mapValues { .peers($0) }

@@ -29,7 +29,7 @@ public struct CachePeerConfiguration: Sendable {
     public var security: Security?
 
     /// Has no effect, because peers with a shared secret always encrypt their traffic.
-    @available(*, deprecated, message: "peers with a shared secret always encrypt what they say to each other")
+    @available(*, deprecated, message: "Peers with a shared secret always encrypt their traffic.")
     public var allowsPlainFrames = true
 
     /// The secret that, together with a cache's name, determines which peer owns each key. It must be at least 16 bytes long and the same

@@ -32,12 +32,12 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
 
     /// A one-line summary.
     public var description: String {
-        let freshness = isHeld ? "stamp \(stamp ?? "?"), age \(ageMilliseconds ?? 0) ms" : "not held"
+        let freshness = isHeld ? "stamp \(stamp ?? "?"), age \(ageMilliseconds ?? 0) ms" : "not cached"
         let ttl = ttlLeftMilliseconds.map { ", ttl left \($0) ms" } ?? ""
-        let near = hasNearCopy ? ", near copy here" : ""
-        let last = lastRead.map { ", last read past near copies: \($0.rawValue)" } ?? ""
+        let near = hasNearCopy ? ", in the local near cache" : ""
+        let last = lastRead.map { ", last read that missed the near cache: \($0.rawValue)" } ?? ""
         let event = isHeld ? "" : lastEvent.map { ", \($0)" } ?? ""
-        let silence = isOwnedHere ? " (this peer)" : answeredBy == owner ? "" : " (does not answer; \(answeredBy ?? "nobody") did)"
+        let silence = isOwnedHere ? " (this peer)" : answeredBy == owner ? "" : " (unresponsive; \(answeredBy ?? "no replica") responded)"
         return "slot \(slot), owner \(owner ?? "none")\(silence), "
             + "replicas [\(replicas.joined(separator: ", "))], \(freshness)\(event)\(ttl)\(near)\(last)"
     }
@@ -103,13 +103,13 @@ public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
         let what =
             switch loss {
             case nil: "written"
-            case .neverHeld?: "never held, as far as known"
+            case .neverHeld?: "no record of being cached"
             case .expired?: "expired"
-            case .evicted?: "evicted for want of memory"
+            case .evicted?: "evicted to free memory"
             case .removed?: "removed"
-            case .removedByTag?: "removed with a tag"
-            case .undecodable?: "not to be decoded"
-            case .ownerLost?: "lost with the peers that held it"
+            case .removedByTag?: "removed by tag"
+            case .undecodable?: "failed to decode"
+            case .ownerLost?: "lost with its replicas"
             }
         return what + (millisecondsAgo.map { " \($0) ms ago" } ?? "")
     }

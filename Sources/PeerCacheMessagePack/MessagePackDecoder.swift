@@ -47,7 +47,7 @@ final class MessagePackDecoder: Decoder {
 
     private static func read<Output>(path: @autoclosure () -> [any CodingKey], _ body: () throws -> Output) throws -> Output {
         do { return try body() } catch let error as MessagePackSource.Malformed {
-            let text = "not one value in MessagePack, or one of more than \(Nesting.containersMax) levels: see byte \(error.offset)"
+            let text = "The data is not a single MessagePack value of at most \(Nesting.containersMax) levels. See byte \(error.offset)."
             throw DecodingError.dataCorrupted(.init(codingPath: path(), debugDescription: text))
         }
     }
@@ -202,7 +202,8 @@ private struct MessagePackElements: UnkeyedDecodingContainer {
     private mutating func next<Output>(_ type: Any.Type, _ body: (MessagePackDecoder) throws -> Output) throws -> Output {
         let element = decoder.at(offset, MessagePackKey(intValue: currentIndex))
         guard !isAtEnd else {
-            throw DecodingError.valueNotFound(type, .init(codingPath: element.codingPath, debugDescription: "the array ends before"))
+            throw DecodingError.valueNotFound(
+                type, .init(codingPath: element.codingPath, debugDescription: "The array has no more elements."))
         }
         let output = try body(element)
         offset = try decoder.read { try decoder.source.end(of: offset) }

@@ -110,7 +110,7 @@ final class MessagePackEncoder: Encoder {
         if hasTooDeep { throw NestedTooDeep() }
         guard !isMixed, kind != .single || count == 1 else {
             throw EncodingError.invalidValue(
-                value, .init(codingPath: codingPath, debugDescription: "its encode(to:) writes no value, or several of different kinds"))
+                value, .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds."))
         }
         if !sides.isEmpty {
             let own = buffer.bytes[start...]

@@ -35,7 +35,7 @@ package struct Nesting {
 
 /// The error for a value that is nested too deeply. It omits the value, because describing it could need more stack than encoding it.
 struct NestedTooDeep: Error, CustomStringConvertible {
-    var description: String { "the value has more than \(Nesting.containersMax) arrays and objects within each other" }
+    var description: String { "The value has more than \(Nesting.containersMax) levels of nested arrays and objects." }
 }
 
 /// An encoder that only checks the nesting depth and produces no output.

@@ -130,7 +130,7 @@ import PeerCacheTestTraits
             expectProblem(["memory": text], "128MB")
         }
         expectProblem(["peers": "127.0.0.1:7600,oops"], "--peers", "HOST:PORT,HOST:PORT")
-        expectProblem(["peers": "127.0.0.1:7600", "dns": "cache:7600"], "leave one out")
+        expectProblem(["peers": "127.0.0.1:7600", "dns": "cache:7600"], "use only one of them")
         expectProblem(["dns": "cache"], "NAME:PORT")
         expectProblem(["role": "proxy"], "--peers", "--dns")
         expectProblem(["role": "master"], "peer or proxy")

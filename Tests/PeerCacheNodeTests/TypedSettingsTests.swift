@@ -177,7 +177,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [
         ("--memory", "256", "without a unit counts as bytes"), ("--memory", "1,5GB", "comma"), ("--memory", "1MB", "at least"),
-        ("--memory", "900TB", "this process may have"), ("--memory", "1GB # per node", "comment"), ("--value-max", "1GB", "use 1..."),
+        ("--memory", "900TB", "process is limited to"), ("--memory", "1GB # per node", "comment"), ("--value-max", "1GB", "use 1..."),
         ("--peers", "a:1,b", "\"b\" has no port"), ("--peers", "a:1 b:2", "commas"), ("--dns", "cache", "has no port"),
         ("--bind", "7600", "has no host"), ("--advertise", "0.0.0.0:1", "leave the option out"), ("--tier", "rediss://h", "TLS"),
         ("--cluster", String(repeating: "c", count: 129), "129 bytes"), ("--zone", String(repeating: "z", count: 65), "65 bytes"),

@@ -288,7 +288,7 @@ import PeerCacheTestTraits
         #expect(refusal("eu", ["us": somewhere]).isEmpty)
         #expect(refusal("", ["us": somewhere]).contains("identity.region is empty"))
         #expect(refusal("us", ["us": somewhere]).contains("leave it out"))
-        #expect(refusal("eu", ["us": .none]).contains("say how to find a peer"))
+        #expect(refusal("eu", ["us": .none]).contains("specify how to discover"))
         #expect(refusal("eu", ["": somewhere]).contains("1...64 bytes"))
         #expect(refusal("eu", ["us": .peers(["nowhere"])]).contains("nowhere"))
     }

@@ -71,7 +71,7 @@ import PeerCacheTestTraits
                     #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
                     #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
                     stranger.warnIfAlone()
-                    #expect(log.lines.contains { $0.contains("warning no other peer was found") && $0.contains(address) })
+                    #expect(log.lines.contains { $0.contains("warning No other peers found") && $0.contains(address) })
                 }
             }
             #expect(peers.allSatisfy { $0.snapshot().memberCount == 2 })
@@ -87,7 +87,7 @@ import PeerCacheTestTraits
         try await runAlone(configuration) { peer in
             try await eventually("the failure is logged") { log.lines.contains { $0.contains("`discovery` found no addresses") } }
             peer.warnIfAlone()
-            #expect(log.lines.contains { $0.contains("warning no other peer was found") && $0.contains("no.such.host.invalid") })
+            #expect(log.lines.contains { $0.contains("warning No other peers found") && $0.contains("no.such.host.invalid") })
         }
     }
 

@@ -73,7 +73,7 @@ import PeerCacheTestTraits
             try await cache.expect(2, "row 2")
             let found = try await cache.explain(2)
             #expect(found.hasNearCopy && found.lastRead == .loaded)
-            #expect(found.description.contains("near copy here, last read past near copies: loaded"))
+            #expect(found.description.contains("in the local near cache, last read that missed the near cache: loaded"))
         }
     }
 
@@ -89,7 +89,7 @@ import PeerCacheTestTraits
                 for id in 0..<30 {
                     let found = try await cache.explain(id)
                     #expect(found.isHeld && found.answeredBy == peers[0].id)
-                    if !found.isOwnedHere, found.description.contains("does not answer") { unansweredCount += 1 }
+                    if !found.isOwnedHere, found.description.contains("(unresponsive;") { unansweredCount += 1 }
                 }
                 #expect(unansweredCount > 0)
             }

@@ -33,13 +33,13 @@ extension CachePeerConfiguration.Admin {
         guard let token else {
             return try check(
                 isLoopback, "token", "not set, while admin.host \"\(host)\" is not a loopback address",
-                "use 16 or more random characters, for example of `openssl rand -hex 16`")
+                "use 16 or more random characters, for example from `openssl rand -hex 16`")
         }
         // Report only the token's length, because error messages end up in logs.
         try check(16...256 ~= token.utf8.count, "token", "\(token.utf8.count) bytes long", "use 16...256 characters")
         try check(
             token.utf8.allSatisfy { 0x21...0x7E ~= $0 }, "token", "not printable ASCII",
-            "use letters, digits and signs, without white space: see that no line feed came along from a file")
+            "use letters, digits and punctuation without white space, and check for a trailing newline if it was read from a file")
     }
 
     private var isLoopback: Bool {

@@ -18,7 +18,7 @@ extension CachePeer {
         do { try await server.start(host: settings.host, port: settings.port, group: configuration.eventLoopGroup) } catch {
             throw PeerCacheError(
                 .addressUnavailable,
-                "admin: cannot listen at \(settings.host), port \(settings.port); use a port that no other process has, and an address of this machine",
+                "admin: cannot listen on \(settings.host), port \(settings.port). Use a free port and an address of this machine.",
                 underlying: error)
         }
         metrics.server.withLock { $0 = server }

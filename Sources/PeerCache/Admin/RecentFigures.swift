@@ -264,7 +264,7 @@ extension PeerStatus.LoadFailure {
         let options = cache.options
         let text =
             switch error {
-            case is CancellationError: "cancelled after loadTimeout (\(options.loadTimeout)), or as nobody waited any more"
+            case is CancellationError: "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
             // The error's description could contain a secret key.
             case _ where cache.keysAreSecret: "\(type(of: error))"
             default: "\(error)"

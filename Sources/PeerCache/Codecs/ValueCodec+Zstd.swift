@@ -60,7 +60,7 @@ private enum Zstandard {
         return try body.withUnsafeBytes { body in
             let size = ZSTD_getFrameContentSize(body.baseAddress, body.count)
             guard size <= UInt64(clamping: inflatedMax) else {
-                throw NotCompressed(reason: "a compressed value of unknown length, or of more than \(inflatedMax) bytes")
+                throw NotCompressed(reason: "The decompressed size is unknown or exceeds \(inflatedMax) bytes.")
             }
             var result = ByteBuffer()
             result.reserveCapacity(head + Int(size))
@@ -69,7 +69,7 @@ private enum Zstandard {
                 let count = contexts.with { ZSTD_decompressDCtx($0.inflating, space.baseAddress, Int(size), body.baseAddress, body.count) }
                 return ZSTD_isError(count) == 0 ? count : 0
             }
-            guard count == Int(size) else { throw NotCompressed(reason: "a compressed value is damaged") }
+            guard count == Int(size) else { throw NotCompressed(reason: "The compressed value is corrupt.") }
             return result
         }
     }

@@ -82,10 +82,10 @@ extension CachePeer {
                 load: {
                     let value = try await loader(), bytes: ByteBuffer
                     do { bytes = try codec.encode(value) } catch {
-                        throw PeerCacheError(.encodingFailed, "the value \"\(name)\" cannot be encoded", underlying: error)
+                        throw PeerCacheError(.encodingFailed, "The everywhere value \"\(name)\" cannot be encoded.", underlying: error)
                     }
                     guard bytes.readableBytes <= valueBytesMax else {
-                        throw PeerCacheError(.valueTooLarge, "the value \"\(name)\" has \(bytes.readableBytes) bytes; \(limit)")
+                        throw PeerCacheError(.valueTooLarge, "The everywhere value \"\(name)\" has \(bytes.readableBytes) bytes; \(limit)")
                     }
                     // Receivers see the decoded value, which may differ from the loaded one in properties that are not encoded.
                     let schema = (try? codec.decode(bytes)).map { ValueSchema.fingerprint(of: $0) } ?? 0

@@ -74,7 +74,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private static func problem(_ name: String, _ refreshEvery: Duration) -> PeerCacheError? {
         guard 1...WireLimits.cacheNameBytesMax ~= name.utf8.count else {
             return PeerCacheError(
-                .invalidConfiguration, "the name of a value has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)")
+                .invalidConfiguration, "an everywhere value's name has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)")
         }
         guard refreshEvery >= .milliseconds(100), refreshEvery <= .seconds(365 * 86_400) else {
             return PeerCacheError(.invalidConfiguration, "value \"\(name)\": refreshEvery is \(refreshEvery); use 100 ms...365 days")
@@ -105,7 +105,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         state.withLock { state in
             if let running = state.machine.running.last {
                 state.failure = (
-                    running, PeerCacheError(.indeterminate, "the clock of this instance was ahead: \"\(name)\" is loaded anew")
+                    running, PeerCacheError(.indeterminate, "This peer's clock was ahead, so \"\(name)\" is being reloaded.")
                 )
             }
             state.machine.startOver()
@@ -130,7 +130,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             Self.follow(cluster.routing, &state.machine)
             let effects = state.machine.step(now: cluster.clock.now())
             for case .giveUp(let number) in effects {
-                state.noteFailure(number, PeerCacheError(.loadTimedOut, "the loader of \"\(name)\" has not ended within 60 s"))
+                state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within 60 s."))
             }
             return effects
         }
@@ -188,7 +188,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             }
             return state.tasks[number] != nil
         }
-        if !isStarted { failed(number, PeerCacheError(.overloaded, "too many loaders run: see `limits.loadsMax`")) }
+        if !isStarted { failed(number, PeerCacheError(.overloaded, "Too many loaders are running. See `limits.loadsMax`.")) }
     }
 
     private func loaded(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
@@ -271,7 +271,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         case .refused(.incompatible): return incompatible(with: other)
         case .unanswered(.overloaded) where !hasWarnedOfSilence.exchange(true, ordering: .relaxed):
             cluster.logger.warning(
-                "a value that every instance has cannot be taken from another one: it is above the limit here, or too much is under way",
+                "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
             return .none
         default: return .none
@@ -282,7 +282,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private func incompatible(with other: PeerID) -> EverywhereMachine.Answer {
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
             cluster.logger.warning(
-                "another instance has a value of this name with another type or codec: each loads for itself",
+                "Another peer registered this everywhere value with a different type or codec; each peer loads it separately",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
         }
         return .incompatible
@@ -336,7 +336,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isOver) {
             try Task.checkCancellation()
             if case .idle = cluster.life.now {
-                throw PeerCacheError(.notRunning, "the peer does not run: call `run()` in a task, or give the peer to a ServiceGroup")
+                throw PeerCacheError(.notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
             }
             state.withLock { $0.impatientWaiters += 1 }
             defer { state.withLock { $0.impatientWaiters -= 1 } }
@@ -344,7 +344,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
         if stamp > .zero { return }
         try Task.checkCancellation()
-        if isOver() { throw PeerCacheError(.shuttingDown, "the peer has stopped") }
+        if isOver() { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
         throw PeerCacheError(
             .loadTimedOut, "The everywhere value \"\(name)\" was not loaded within \(timeout). Check its loader and the peer's discovery.",
             underlying: state.withLock { $0.failure?.error })
@@ -355,7 +355,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     func reload() async throws {
         if let failure { throw failure }
         guard !cluster.isObserver else {
-            throw PeerCacheError(.invalidConfiguration, "an observer cannot reload what all have: call it on a peer")
+            throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
         try await cluster.life.started()
         // If clocks differ, a value with a later stamp may have been loaded earlier. A second load gets a stamp above that one.
@@ -364,7 +364,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
             throw PeerCacheError(
                 .indeterminate,
-                "some instances have a value \"\(name)\" of another type or codec, and load it for themselves when it is due")
+                "Some peers registered \"\(name)\" with a different type or codec. They will reload it at their next refresh.")
         }
     }
 
@@ -379,11 +379,11 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         await changes.wait { isStopped() || state.withLock { $0.machine.hasBrought(number) } != nil }
         try Task.checkCancellation()
         let (hasBrought, failure) = state.withLock { ($0.machine.hasBrought(number), $0.failure) }
-        guard let hasBrought, !isStopped() else { throw PeerCacheError(.shuttingDown, "the peer has stopped") }
+        guard let hasBrought, !isStopped() else { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
         guard hasBrought else {
             // Report the error of this load, or of a later load that has failed since.
             if let failure, failure.number >= number { throw failure.error }
-            throw PeerCacheError(.indeterminate, "the loader of \"\(name)\" has brought nothing")
+            throw PeerCacheError(.indeterminate, "The loader of \"\(name)\" did not produce a value.")
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
         defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
@@ -394,7 +394,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         try Task.checkCancellation()
         guard isEverywhere, !isStopped() else {
             throw PeerCacheError(
-                .indeterminate, "not all instances have confirmed the new value of \"\(name)\"; they get it when they can be reached")
+                .indeterminate, "Some peers have not acknowledged the new value of \"\(name)\". They will receive it once reachable.")
         }
         return state.withLock { $0.machine.isOvertaken }
     }

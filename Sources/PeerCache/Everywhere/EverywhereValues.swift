@@ -22,11 +22,11 @@ final class EverywhereValues: Plugin {
             if let known = values.byName[name] {
                 if known.type == type { return known.value }
                 return make(
-                    PeerCacheError(.incompatibleCache, "the value \"\(name)\" was registered before with another type; use another name"))
+                    PeerCacheError(.incompatibleCache, "The value \"\(name)\" is already registered with another type. Use another name."))
             }
             guard values.all.count < EverywhereValues.countMax else {
                 return make(
-                    PeerCacheError(.invalidConfiguration, "there are \(EverywhereValues.countMax) values already, which is the limit"))
+                    PeerCacheError(.invalidConfiguration, "The limit of \(EverywhereValues.countMax) everywhere values has been reached."))
             }
             let value = make(nil)
             guard value.problem == nil else { return value }

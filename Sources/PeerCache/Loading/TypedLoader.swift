@@ -45,7 +45,7 @@ extension ValueCodec {
     func encodeLoaded(_ value: Value, cache name: String) throws -> ByteBuffer {
         do { return try encode(value) } catch {
             throw PeerCacheError(
-                .encodingFailed, "cache \"\(name)\": the codec \"\(self.name)\" cannot encode what the loader brought", underlying: error)
+                .encodingFailed, "Cache \"\(name)\": the codec \"\(self.name)\" failed to encode the loaded value.", underlying: error)
         }
     }
 }

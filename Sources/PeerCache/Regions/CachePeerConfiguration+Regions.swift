@@ -16,7 +16,7 @@ extension CachePeerConfiguration {
         }
         try check(
             !identity.region.isEmpty,
-            "identity.region is empty, and there are otherRegions; give this region the name that the others know it by")
+            "identity.region is empty, but otherRegions is set; use the name that the other regions use for this one")
         try check(
             otherRegions.count <= Self.otherRegionsMax,
             "otherRegions has \(otherRegions.count) regions; use at most \(Self.otherRegionsMax)")
@@ -24,7 +24,8 @@ extension CachePeerConfiguration {
             try check(1...64 ~= name.utf8.count, "otherRegions has the name \"\(name)\"; use 1...64 bytes of UTF-8")
             try check(name != identity.region, "otherRegions has \"\(name)\", which is this region itself (identity.region); leave it out")
             if case .none = discovery.kind {
-                throw PeerCacheError(.invalidConfiguration, "otherRegions has .none for \"\(name)\"; say how to find a peer there")
+                throw PeerCacheError(
+                    .invalidConfiguration, "otherRegions has .none for \"\(name)\"; specify how to discover that region's peers")
             }
             _ = try observer(of: name, discovery).validated(me: .random())
         }

@@ -38,7 +38,7 @@ extension CachePeer {
             }
             guard let refused else { continue }
             logger.warning(
-                "loads were refused with .overloaded: too many loaders run, or too many callers wait for one; see `limits.loadsMax`",
+                "Loads were rejected with .overloaded because of too many running loaders or waiting callers; see `limits.loadsMax`",
                 metadata: [
                     LogKey.cache.rawValue: "\(cache.name)", LogKey.loadsRefused.rawValue: "\(refused)",
                     LogKey.loadersRunning.rawValue: "\(engine.loaders.count)",
@@ -54,11 +54,11 @@ extension CachePeer {
         case .peers(let addresses): places = addresses.isEmpty ? "an empty list" : addresses.joined(separator: ", ")
         case .dns(let name, let port): places = "\(name), port \(port)"
         case .services(let name): places = name
-        case .custom: places = "a source of the application's own"
+        case .custom: places = "a custom discovery source"
         }
         guard (cluster.routing.view?.members.count ?? 1) == (isObserver ? 0 : 1) else { return }
         logger.warning(
-            "no other peer was found: this one is alone. If there should be others, compare `discovery`, `cluster` and `security` with theirs",
+            "No other peers found; running as a single node. If unexpected, compare `discovery`, `cluster` and `security` on all peers",
             metadata: [LogKey.address.rawValue: "\(places)"])
     }
 

@@ -34,7 +34,7 @@ extension CachePeer {
         if let replaced = options.replaces { engine.links.add(name, replaces: replaced) }
         if cache.copiesObjects {
             logger.notice(
-                "the values of a cache are objects, so each read decodes one of its own: use structs, or set `sharesObjects` if no object is ever changed",
+                "Cached values are objects, so each read decodes a new copy; use structs, or set `sharesObjects` if they are never mutated",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"])
         }
         if !types.isHosted {
@@ -59,13 +59,13 @@ extension CachePeer {
         if let scheme = options.scheme, !cluster.life.isAlone { try check(scheme, cache: name) }
         guard options.tier != true || configuration.tier != nil else {
             throw PeerCacheError(
-                .invalidConfiguration, "cache \"\(name)\": tier is true, and the peer has none; set `tier` of its configuration")
+                .invalidConfiguration, "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration")
         }
         guard options.acrossRegions != .values || configuration.otherRegions.count <= 1 else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\": acrossRegions is .values, and there are \(configuration.otherRegions.count) other regions; values follow to one "
-                    + "only, so use .removals")
+                "cache \"\(name)\": acrossRegions is .values, but there are \(configuration.otherRegions.count) other regions; "
+                    + "values can be replicated to only one, so use .removals")
         }
         do throws(StoreError) {
             let index = try engine.store.register(name)
@@ -82,27 +82,27 @@ extension CachePeer {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\" is strict (readFrom + ackedBy > copies), and minimumPeers is nil; set it to more than half of the "
-                    + "peers that you start, so that a part of them never takes itself for a new cluster")
+                    + "peers that you start, so that a partitioned minority cannot form a new cluster")
         }
         guard scheme.sealQuorum(of: scheme.copies) < scheme.copies || configuration.strictResetAfter != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\" with copies \(scheme.copies), readFrom \(scheme.readFrom) and ackedBy \(scheme.ackedBy) cannot lose a "
-                    + "peer, and strictResetAfter is nil; set it, or use 3, 2 and 2")
+                "cache \"\(name)\" with copies \(scheme.copies), readFrom \(scheme.readFrom) and ackedBy \(scheme.ackedBy) cannot survive "
+                    + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2")
         }
         guard voters.votes(of: scheme) != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
-                "cache \"\(name)\": strict caches have \(VoterDriver.schemesMax) combinations of copies, readFrom and ackedBy already, which is "
-                    + "the limit; use one of those")
+                "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.schemesMax) combinations of copies, readFrom "
+                    + "and ackedBy; use one of the existing combinations")
         }
     }
 
     private static func advice(_ error: StoreError) -> String {
         switch error {
         case .tooManyCaches(let max):
-            "there are \(max) caches already, which is the limit; register one cache for all tenants, and put the tenant into the key"
-        case .tooManyQuotas(let max): "\(max) caches have a memoryMax already, which is the limit; leave it nil here"
+            "the limit of \(max) caches has been reached; register one cache for all tenants, and put the tenant into the key"
+        case .tooManyQuotas(let max): "the limit of \(max) caches with a memoryMax has been reached; leave it nil for this cache"
         case .noRoom: "\(error); raise `memory`"
         case .limitTooSmall, .invalidShards, .cacheNameTooLong, .noMemory: "\(error)"
         }

@@ -31,16 +31,16 @@ extension CachePeerConfiguration {
             // Normalize the address, so that other spellings of a wildcard, such as "0::0", are also rejected.
             let ip = (try? SocketAddress(ipAddress: advertise.host, port: 0))?.ipAddress
             try check(
-                ip != "0.0.0.0" && ip != "::", "advertise.host", "\"\(advertise.host)\", which nobody can dial",
+                ip != "0.0.0.0" && ip != "::", "advertise.host", "\"\(advertise.host)\", which peers cannot connect to",
                 "use the address at which other peers reach this one, or leave `advertise` nil")
-            try check(0...65_535 ~= advertise.port, "advertise.port", advertise.port, "use 0 (as listened at) or 1...65535")
+            try check(0...65_535 ~= advertise.port, "advertise.port", advertise.port, "use 0 (the bound port) or 1...65535")
         }
         try check(
             memory.bytes >= Self.memoryBytesMin, "memory", "\(memory.bytes) bytes",
             "use at least \(Self.memoryBytesMin) bytes, for example .megabytes(2)")
         try check(
             memory.bytes <= ceiling.bytes, "memory", "\(memory.bytes) bytes",
-            "this process may have \(ceiling.bytes), \(ceiling.source): use less than the application leaves free")
+            "this process is limited to \(ceiling.bytes) bytes (\(ceiling.source)); use less, and leave room for the application")
         try check(
             1...WireLimits.valueBytesCeiling ~= limits.valueBytesMax, "limits.valueBytesMax", limits.valueBytesMax,
             "use 1...\(WireLimits.valueBytesCeiling)")
@@ -48,7 +48,8 @@ extension CachePeerConfiguration {
         try check(1...1_000_000 ~= limits.loadsMax, "limits.loadsMax", limits.loadsMax, "use 1...1000000")
         try check(0...4096 ~= limits.observersMax, "limits.observersMax", limits.observersMax, "use 0...4096")
         if role == .observer, case .none = discovery.kind {
-            throw PeerCacheError(.invalidConfiguration, "discovery is .none; an observer, which nobody dials, must say how to find a peer")
+            throw PeerCacheError(
+                .invalidConfiguration, "discovery is .none; an observer needs discovery, because peers do not connect to it")
         }
         try check(0...1000 ~= identity.weight, "identity.weight", identity.weight, "use 0...1000")
         for (name, text) in [("name", identity.name), ("zone", identity.zone), ("region", identity.region)] {
@@ -146,7 +147,7 @@ extension CachePeerConfiguration {
             let isLoopback = bind.host == "localhost" || bind.host == "::1" || isIPv4
             try check(
                 isLoopback, "security", "not set, while bind.host \"\(bind.host)\" is not a loopback address",
-                "use .sharedSecret(…) with 32 random bytes that all peers share, .mutualTLS(…), or .insecure if the network itself keeps others out"
+                "use .sharedSecret(…) with 32 random bytes that all peers share, .mutualTLS(…), or .insecure on a trusted network"
             )
             return .insecure
         }

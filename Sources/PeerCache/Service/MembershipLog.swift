@@ -6,7 +6,7 @@ enum MembershipLog {
         switch event {
         case .joined(let record): logger.info("peer joined", metadata: metadata(record))
         case .returned(let record): logger.info("peer returned", metadata: metadata(record))
-        case .updated(let record): logger.debug("peer changed its record", metadata: metadata(record))
+        case .updated(let record): logger.debug("peer updated its member record", metadata: metadata(record))
         case .suspected(let peer): logger.debug("peer suspected", metadata: metadata(peer))
         case .refuted(let peer): logger.debug("peer refuted a suspicion", metadata: metadata(peer))
         case .leaving(let peer): logger.info("peer is leaving", metadata: metadata(peer))
@@ -18,24 +18,24 @@ enum MembershipLog {
             logger.warning(
                 "other peers cannot reach the advertised address; set `advertise`", metadata: [LogKey.address.rawValue: "\(address)"])
         case .addressConflict(let one, let other):
-            logger.warning("two peers answer for one address", metadata: [LogKey.peer.rawValue: "\(one), \(other)"])
+            logger.warning("Two peers advertise the same address", metadata: [LogKey.peer.rawValue: "\(one), \(other)"])
         case .isolated:
             logger.warning(
-                "more than half of the peers do not answer this one: check whether it can reach them",
+                "More than half of the peers are unresponsive; check this peer's network connectivity",
                 metadata: [LogKey.address.rawValue: "\(lost(view()?.members ?? [], nowMilliseconds: clock.reading() >> 16))"])
         case .foreignPeer(let address, let reason):
             logger.warning(
-                "no connection to a peer: \(reason.advice)",
+                "Cannot connect to a peer: \(reason.advice)",
                 metadata: [LogKey.address.rawValue: "\(address)", LogKey.reason.rawValue: "\(reason)"])
         case .clockSkew(let address):
             logger.warning(
-                "the clock of a peer and this one's are more than 10 s apart: check that both hosts keep time (NTP)",
+                "Clock skew with a peer exceeds 10 s; check time synchronization (NTP) on both hosts",
                 metadata: [LogKey.address.rawValue: "\(address)"])
-        case .duplicateIdentity: logger.warning("another process uses this peer's id, as a cloned machine does: this peer takes a new one")
+        case .duplicateIdentity: logger.warning("Another process, such as a cloned machine, uses this peer's ID; switching to a new ID")
         case .duplicateSuspected:
             logger.warning(
-                "another process may use this peer's id, as a cloned machine does: restart this process if it does not join")
-        case .selfRefuted: logger.warning("the other peers had declared this one dead: it has joined again and fetches its keys anew")
+                "Another process, such as a cloned machine, may be using this peer's ID; restart this process if it does not join")
+        case .selfRefuted: logger.warning("Rejoined the cluster after being declared dead; fetching this peer's keys again")
         }
     }
 
@@ -64,20 +64,20 @@ extension ForeignReason {
     /// A description of how the two peers differ and which setting to check.
     var advice: String {
         switch self {
-        case .cluster: "it is of another cluster; compare `cluster` at both"
-        case .secret: "it has another shared secret; compare `security` at both"
+        case .cluster: "it belongs to another cluster; compare `cluster` on both peers"
+        case .secret: "it has a different shared secret; compare `security` on both peers"
         case .version:
-            "it speaks no version of the protocol that this one speaks; compare the versions of PeerCache, and see that a peer is there"
-        case .encryption: "one of the two uses TLS and the other does not; all peers need the same kind of `security`"
+            "there is no common protocol version; compare the PeerCache versions, and check that the address belongs to a peer"
+        case .encryption: "only one of the two peers uses TLS; all peers need the same kind of `security`"
         case .certificate:
-            "one of the two does not accept the other's certificate; compare the names, roots and validity of both, and see that a certificate "
-                + "with an extended key usage has those of servers and of clients"
-        case .clock: "its clock and this one's are too far apart; check that both hosts keep time (NTP)"
+            "one peer rejects the other's certificate; compare the names, roots and validity of both, and check that a certificate "
+                + "with an extended key usage allows both server and client authentication"
+        case .clock: "the clock skew is too large; check time synchronization (NTP) on both hosts"
         case .isSelf: "it is this peer itself"
-        case .http: "a web server is there; `discovery` must name the port that the other peers give to `bind`"
+        case .http: "it is an HTTP server; `discovery` must use the other peers' `bind` port"
         case .region:
-            "it is of a region that `otherRegions` names, which has a cluster of its own; `discovery` must name peers of this region only"
-        case .settings: "the slots, the placement rule or `hashKey` differ; compare `hashKey` and the versions of PeerCache at both"
+            "it belongs to a region in `otherRegions`, which is a separate cluster; `discovery` must list only this region's peers"
+        case .settings: "the slots, the placement rule or `hashKey` differ; compare `hashKey` and the PeerCache versions on both peers"
         }
     }
 }

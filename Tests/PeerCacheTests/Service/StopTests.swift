@@ -136,7 +136,7 @@ import PeerCacheTestTraits
             #expect(count > 0)
             run.cancel()
             try await run.value
-            let line = log.lines.first { $0.hasPrefix("warning cache peer has left") }
+            let line = log.lines.first { $0.hasPrefix("warning Cache peer has left") }
             #expect(line?.contains(" \(count) values") == true && line?.contains("stop()") == true, "\(log.lines)")
         }
     }
