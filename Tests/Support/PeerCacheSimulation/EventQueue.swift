@@ -1,4 +1,6 @@
-/// What is still to happen, ordered by (time, sequence): a binary heap of small keys beside a slab of payloads, so that sifting moves 24 bytes.
+/// The simulators' queue of future events, ordered by time and then by insertion order.
+///
+/// The binary heap holds only small keys and the payloads are in a separate slab, so that sifting moves just 24 bytes per entry.
 struct EventQueue<Payload> {
     private struct Key {
         var time: Int64
@@ -10,10 +12,10 @@ struct EventQueue<Payload> {
     private var free: [Int] = []
     private var sequence: UInt64 = 0
 
-    /// Time of the earliest entry in nanoseconds.
+    /// The time of the earliest event, in nanoseconds.
     var nextTime: Int64? { heap.first?.time }
 
-    /// O(log entries). Entries of one time come out in the order in which they went in.
+    /// Adds an event in O(log n). Events with the same time are popped in insertion order.
     mutating func push(_ payload: Payload, at time: Int64) {
         let slot: Int
         if let reused = free.popLast() {
@@ -28,7 +30,7 @@ struct EventQueue<Payload> {
         siftUp()
     }
 
-    /// O(log entries).
+    /// Removes the earliest event in O(log n).
     mutating func pop() -> (time: Int64, payload: Payload)? {
         guard let first = heap.first, let last = heap.popLast() else { return nil }
         if !heap.isEmpty {

@@ -1,30 +1,29 @@
 internal import PeerCacheTestTools
-/// How packets fare from one peer to another; the same in both directions, each packet for itself.
+/// The latency and loss of a simulated link. Both directions use the same parameters, and each packet is sampled independently.
 package struct LinkQuality: Hashable, Sendable {
-    /// Least one-way time in nanoseconds.
+    /// The minimum one-way delay, in nanoseconds.
     package var latency: Int64 = 300_000
-    /// Mean of the exponential part of the one-way time, in nanoseconds.
+    /// The mean of the exponentially distributed delay that is added to `latency`, in nanoseconds.
     package var jitter: Int64 = 200_000
-    /// Packets lost per million, one by one.
+    /// The number of packets per million that are lost individually, outside of bursts.
     package var lossPerMillion: UInt32 = 0
-    /// Per million packets: how many begin a burst in which all are lost.
+    /// The number of packets per million that start a burst, during which every packet is lost.
     package var burstsPerMillion: UInt32 = 0
-    /// Mean length of a burst in nanoseconds.
+    /// The mean length of a burst, in nanoseconds.
     package var burstLength: Int64 = 300_000_000
-    /// Messages of a message link that arrive twice, per million.
+    /// The number of datagram messages per million that are delivered twice.
     package var duplicatesPerMillion: UInt32 = 0
 
     package init(lossPercent: UInt32 = 0) { lossPerMillion = lossPercent * 10_000 }
 
-    /// Whether a packet can be lost at all.
     var isLossless: Bool { lossPerMillion == 0 && burstsPerMillion == 0 }
 
     func delay(_ random: inout SeededRandom) -> Int64 { latency + random.exponential(mean: jitter) }
 }
 
-/// log2(1 + i / 256) in 1/65,536, by repeated squaring of integers: the same on every machine.
+/// A table of log2(1 + i / 256) in units of 1/65,536. It is computed by repeated integer squaring, so it is identical on every machine.
 private let binaryLogarithms: [UInt64] = (0..<256).map { index in
-    var value = (UInt64(256 + index) << 23), result: UInt64 = 0  // in 1/2^31, below 2
+    var value = (UInt64(256 + index) << 23), result: UInt64 = 0  // `value` is below 2, in units of 1/2^31.
     for _ in 0..<16 {
         value = (value * value) >> 31
         result <<= 1
@@ -37,18 +36,20 @@ private let binaryLogarithms: [UInt64] = (0..<256).map { index in
 }
 
 extension SeededRandom {
-    /// Exponentially distributed, without floating point: −ln of a uniform number, by the position and the next bits of its first one. Steps
-    /// of 1/256 octave are finer than any rule looks.
+    /// Returns an exponentially distributed value without using floating point.
+    ///
+    /// It computes −ln of a uniform number from the position of the leading one bit and the next eight bits. The resulting steps of 1/256
+    /// octave are finer than any protocol rule can distinguish.
     package mutating func exponential(mean: Int64) -> Int64 {
         if mean <= 0 { return 0 }
         let bits = next() | 1
         let zeros = UInt64(bits.leadingZeroBitCount)
         let fraction = Int(truncatingIfNeeded: ((bits << zeros) << 1) >> 56)
-        let logarithm = ((zeros + 1) << 16) - binaryLogarithms[fraction]  // −log2, in 1/65,536
+        let logarithm = ((zeros + 1) << 16) - binaryLogarithms[fraction]  // −log2, in units of 1/65,536.
         return Int64(truncatingIfNeeded: (UInt64(mean) * ((logarithm * 45_426) >> 16)) >> 16)
     }
 
-    /// Uniform in 0..<`limit`; 0 for 0.
+    /// Returns a uniformly distributed value in `0..<limit`, or 0 if `limit` is 0.
     package mutating func below(_ limit: UInt64) -> UInt64 { limit == 0 ? 0 : next().multipliedFullWidth(by: limit).high }
 
     package mutating func below(_ limit: Int) -> Int { Int(truncatingIfNeeded: below(UInt64(max(0, limit)))) }

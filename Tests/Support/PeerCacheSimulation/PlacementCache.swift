@@ -4,12 +4,12 @@ internal import PeerCacheStore
 import Synchronization
 internal import PeerCacheTestTools
 
-/// Placements by their members, as histories use the same few again and again.
+/// Caches placements by member list for the quorum simulator, because its runs use the same few lists repeatedly.
 package final class PlacementCache: Sendable {
     package static let idsMax = 24
     let secret: HashSecret
     private let ids: [PeerID]
-    private let known = Mutex<[[Int]: Placement]>([:])  // looked up, never iterated
+    private let known = Mutex<[[Int]: Placement]>([:])  // Never iterated, to keep runs deterministic.
 
     package init() throws {
         guard let secret = HashSecret((0..<HashSecret.byteCount).map { UInt8(truncatingIfNeeded: $0 &* 37) }) else {

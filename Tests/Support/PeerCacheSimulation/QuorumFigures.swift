@@ -1,4 +1,4 @@
-/// How often the interesting things happened.
+/// Counts the notable events of a ``SimulatedQuorum`` run, so that tests can check that a scenario exercised them.
 package struct QuorumFigures: Sendable {
     package var hits = 0, misses = 0, writes = 0, indeterminate = 0, noQuorum = 0
     package var abstained = 0, wrongPlacement = 0, writeBacks = 0, merges = 0, votes = 0, crashes = 0, splits = 0, evictions = 0

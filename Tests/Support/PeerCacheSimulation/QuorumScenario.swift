@@ -1,66 +1,66 @@
 package import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// A short history of a strict cache: which faults are on, and how strong.
+/// The parameters of a short ``SimulatedQuorum`` run: which faults are injected into the strict cache, and how often.
 package struct QuorumScenario: Sendable {
     package enum Profile: String, CaseIterable, Sendable {
-        /// The voters stay as they are.
+        /// The set of voters never changes.
         case plain
-        /// The network falls in two, members are declared dead and return.
+        /// The network is partitioned, and members are declared dead and later rejoin.
         case split
-        /// Processes die and others take their place.
+        /// Processes crash and are replaced.
         case restart
-        /// Entries are dropped all the time.
+        /// Entries are evicted frequently.
         case evict
-        /// Loaders run.
+        /// Some misses take a lease and run a loader.
         case lease
-        /// Everything.
+        /// All of the above are combined.
         case mixed
     }
 
-    /// Mistakes that an implementation could make; each must be found.
+    /// Deliberate implementation bugs. The simulator's checks must detect each of them.
     package enum Mutant: String, CaseIterable, Sendable {
-        // Of whoever reads and writes.
+        // Bugs in the caller's reads and writes.
 
-        /// A write takes its stamp without asking what the voters know.
+        /// A write chooses its stamp without first querying the voters.
         case onePhaseStamp
-        /// A write that is sent again takes another stamp.
+        /// A retried write gets a new stamp.
         case restampOnRefusal
-        /// A read returns before enough voters have what it returns, and leaves them behind or brings them up later.
+        /// A read returns a value before enough voters have stored it, and either skips the write-back or does not wait for it.
         case noWriteBack, lateWriteBack
-        /// What a loader brings is stamped when it ends.
+        /// A loaded value is stamped when the load ends instead of when it starts.
         case leaseAtEnd
-        /// Answers count under whatever placement they were given.
+        /// Responses are counted even if they were given under a different placement.
         case acksSurviveRestart
-        /// A voter that cannot keep a value counts as one that has it.
+        /// A voter that could not keep a value is counted as having stored it.
         case countsForgottenAcks
 
-        // Of stores.
+        // Bugs in the store.
 
-        /// What is dropped leaves no floor.
+        /// Evicting an entry does not raise the eviction watermark.
         case dropWithoutFloor
-        /// What is held stays although the source of a page has dropped something newer.
+        /// A local entry is kept even though the source of a transfer batch has evicted a newer one.
         case blindFloorMerge
-        /// A value for which there is no room leaves the older one in place.
+        /// If there is no room for a new value, the older value stays in the store.
         case keepOldOnRefusedStore
 
-        // Of voters, when members change.
+        // Bugs in how voters handle membership changes.
 
-        /// Votes without asking anybody.
+        /// A new voter starts voting without contacting the former voters.
         case votesAtOnce
-        /// Takes in what one of the former voters knows.
+        /// A new voter copies data from only one of the former voters.
         case syncFromOne
-        /// Votes as soon as the voters of the new list have the same placement.
+        /// A new voter starts voting as soon as the voters of the new list have the same placement.
         case placementCheckOnly
-        /// Whoever is asked to leave the former lists does not remember that the asker may vote.
+        /// A voter that answers a seal does not record that the sender may now vote.
         case openListsKept
-        /// A majority of the former voters is enough, though a write may be complete without any of them.
+        /// Sealing a majority of the former voters is considered enough, although a write may have completed without any of them.
         case sealQuorumIsMajority
-        /// Two placements of the same members are taken for one.
+        /// Two placements with the same members are treated as identical.
         case idWithoutHistory
-        /// Whoever was in a list speaks for what came before it, although it did not vote there.
+        /// A member of a voter list vouches for the earlier lists even though it never voted in that list.
         case nonVotersSpeak
-        /// Whoever forgets what it held does not name those that took over.
+        /// A peer that releases a slot does not remember which voters took it over.
         case forgetsSuccessors
     }
 
@@ -70,35 +70,35 @@ package struct QuorumScenario: Sendable {
     package var peers: Int
     package var keys: Int
     package var operations: Int
-    /// Of 1,000 messages.
+    /// The number of messages per 1,000 that are lost.
     package var lost: Int
     package var duplicated: Int
-    /// Of 1,000 messages, those that take up to ``delayMax`` milliseconds.
+    /// The number of messages per 1,000 that are delayed by up to ``delayMax`` milliseconds.
     package var slow: Int
     package var delayMax: Int
-    /// Milliseconds in which the operations begin.
+    /// The length of the period in which operations start, in milliseconds.
     package var span: Int
-    /// Of 1,000 operations, followed by an eviction.
+    /// The number of operations per 1,000 that trigger an eviction.
     package var evictions: Int
-    /// Of 1,000 operations, followed by a repair among voters.
+    /// The number of operations per 1,000 that trigger a repair between two voters.
     package var repairs: Int
-    /// Of 1,000 writes at a voter, those for which it has no room.
+    /// The number of writes per 1,000 for which a voter has no room.
     package var refusals: Int
-    /// Of 1,000 writes, those with a ttl.
+    /// The number of writes per 1,000 that have a TTL.
     package var expiring: Int
-    /// All keys have one floor.
+    /// Whether all keys are in one bucket and therefore share an eviction watermark.
     package var sharesBucket: Bool
     package var membershipChanges: Int
     package var crashes: Bool
     package var splits: Bool
     package var loads: Bool
-    /// Milliseconds that clocks differ at most.
+    /// The maximum clock skew between peers, in milliseconds.
     package var skew: Int
-    /// Nil: more than half.
+    /// The voters' `minimumPeers` setting. Nil means a majority of ``peers``.
     package var minimumPeers: Int?
     package var mutant: Mutant?
 
-    /// The seed decides everything.
+    /// Derives all other parameters from the seed and the profile.
     package init(seed: UInt64, profile: Profile, mutant: Mutant? = nil) {
         var random = SeededRandom(seed: seed &* 0x9E37_79B9_7F4A_7C15 &+ 1)
         func draw(_ choices: [Int]) -> Int { choices.randomElement(using: &random) ?? 0 }
@@ -132,7 +132,7 @@ package struct QuorumScenario: Sendable {
 }
 
 extension QuorumScheme {
-    /// 3, 2, 2.
+    /// Three replicas with read and write quorums of two.
     package static var majorityOfThree: QuorumScheme {
         guard let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2) else { preconditionFailure("R + W > N holds") }
         return scheme

@@ -2,20 +2,21 @@ package import PeerCacheCore
 package import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// A strict cache whose schedule a test writes out: nothing arrives and no time passes but what the test lets. Stores, machines, reads and
-/// writes are the library's own, as in ``SimulatedQuorum``.
+/// Lets a test script the exact schedule of a strict cache. Messages are delivered and time advances only when the test says so.
+///
+/// As in ``SimulatedQuorum``, the stores, state machines, reads and writes are the library's own code.
 package struct QuorumStage {
     package enum Kind: Sendable { case seal, sealed, pull, page, ask, told, apply, applied, repair }
 
-    /// A message on its way.
+    /// Describes a message in flight, so that a test can decide whether to deliver it.
     package struct Envelope: Sendable {
         package var from: Int
         package var to: Int
         package var kind: Kind
-        /// Of reads and writes.
+        /// The read or write that the message belongs to, if any.
         package var operation: Int?
 
-        /// Between these peers.
+        /// Whether both the sender and the receiver are in `peers`.
         package func isAmong(_ peers: [Int]) -> Bool { peers.contains(from) && peers.contains(to) }
     }
 
@@ -23,10 +24,10 @@ package struct QuorumStage {
 
     private static let placements = Result { try PlacementCache() }
     private var quorum: SimulatedQuorum
-    /// What a run delivers at most.
+    /// The maximum number of messages that one call to `run` delivers.
     private static let deliveriesMax = 10_000
 
-    /// - Parameter offsets: milliseconds that the peers' wall clocks are ahead; one for each peer.
+    /// - Parameter offsets: How far each peer's wall clock is ahead, in milliseconds. One peer is created per element.
     package init(
         offsets: [UInt64], keys: Int = 1, scheme: QuorumScheme = .majorityOfThree, minimumPeers: Int? = nil,
         mutant: QuorumScenario.Mutant? = nil
@@ -38,15 +39,15 @@ package struct QuorumStage {
         for (index, offset) in offsets.enumerated() { quorum.peers[index].offset = offset }
     }
 
-    /// `count` peers with equal clocks.
+    /// Creates `count` peers with synchronized clocks.
     package init(peers count: Int, keys: Int = 1, scheme: QuorumScheme = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil) throws {
         try self.init(offsets: Array(repeating: 0, count: count), keys: keys, scheme: scheme, mutant: mutant)
     }
 
     // MARK: Members
 
-    /// A new table, which these learn at once.
-    /// - Returns: its version, for those that learn it later.
+    /// Creates a new member table and delivers it immediately to `peers`, or by default to all of its members.
+    /// - Returns: The table's version, which can be passed to `learn` for the other peers.
     @discardableResult package mutating func table(_ members: [Int], knownTo peers: [Int]? = nil) -> Int {
         let version = quorum.addTable(members)
         for peer in peers ?? members { learn(version, peer) }
@@ -57,11 +58,11 @@ package struct QuorumStage {
 
     package mutating func crash(_ peer: Int) { quorum.crash(peer) }
 
-    /// A process of another id, without anything.
+    /// Adds a process with a new ID and an empty store.
     package mutating func addPeer() throws -> Int { try quorum.addPeer() }
 
-    /// Lets these find out who votes, with as much time as that takes.
-    /// - Parameter mute: those of them that answer and ask nothing.
+    /// Delivers messages and advances time so that `peers` can establish who votes.
+    /// - Parameter mute: Peers that respond to seals, but whose own seals are not delivered.
     package mutating func settle(_ peers: [Int], mute: [Int] = []) {
         for _ in 0..<20 {
             run { $0.operation == nil && $0.isAmong(peers) && !($0.kind == .seal && mute.contains($0.from)) }
@@ -69,11 +70,11 @@ package struct QuorumStage {
         }
     }
 
-    /// The peers in the order in which the slot would like to be held by them: its voters are the first that are members.
+    /// Returns the peers in the slot's order of preference. The slot's voters are the first peers in this order that are members.
     package static func order(of count: Int) throws -> [Int] {
         let quorum = try QuorumStage(peers: count).quorum
         var order: [Int] = []
-        while order.count < count {  // a placement tells some of them at a time
+        while order.count < count {  // A placement ranks only a limited number of peers.
             let placement = quorum.placements.placement(of: (0..<count).filter { !order.contains($0) }, digest: 1)
             let next = placement.peers(of: quorum.keys[0].id.slot, copies: count)
             if next.isEmpty { break }
@@ -86,7 +87,7 @@ package struct QuorumStage {
 
     // MARK: Time and messages
 
-    /// Time passes, and these peers notice.
+    /// Advances the clock, then expires entries and runs a tick on each of `peers`.
     package mutating func advance(_ milliseconds: Int64, _ peers: [Int] = []) {
         quorum.now += milliseconds * 1_000_000
         for peer in peers where quorum.peers[peer].isAlive {
@@ -97,7 +98,7 @@ package struct QuorumStage {
 
     package mutating func setOffset(_ milliseconds: UInt64, of peer: Int) { quorum.peers[peer].offset = milliseconds }
 
-    /// Delivers in order all that may arrive, and what comes of it; the rest stays on its way.
+    /// Delivers all messages that match `mayArrive` in order, including those sent in response. The others stay in flight.
     package mutating func run(_ mayArrive: (Envelope) -> Bool = { _ in true }) {
         for _ in 0..<Self.deliveriesMax {
             guard let position = quorum.held.firstIndex(where: { mayArrive(Envelope($0)) }) else { return }
@@ -108,7 +109,7 @@ package struct QuorumStage {
         quorum.problem = "the messages have no end"
     }
 
-    /// These are lost.
+    /// Drops the messages in flight that match `isLost`.
     package mutating func lose(_ isLost: (Envelope) -> Bool = { _ in true }) {
         let lost = quorum.held.filter { isLost(Envelope($0)) }
         quorum.held.removeAll { isLost(Envelope($0)) }
@@ -117,7 +118,7 @@ package struct QuorumStage {
 
     // MARK: Operations
 
-    /// Begins a write; nil: a removal.
+    /// Starts a write, or a removal if `value` is nil.
     package mutating func beginSet(_ value: Int?, key: Int = 0, at caller: Int, ttlMilliseconds: Int? = nil) -> Int {
         var operation = SimulatedQuorum.Operation(key: key, work: .write(value))
         operation.content.ttlMilliseconds = ttlMilliseconds
@@ -126,7 +127,7 @@ package struct QuorumStage {
 
     package mutating func beginGet(key: Int = 0, at caller: Int) -> Int { begin(.init(key: key, work: .read), caller) }
 
-    /// A miss at a caller that has a loader.
+    /// Starts a read that runs a loader if it misses.
     package mutating func beginLoad(key: Int = 0, at caller: Int) -> Int { begin(.init(key: key, work: .load), caller) }
 
     private mutating func begin(_ operation: SimulatedQuorum.Operation, _ caller: Int) -> Int {
@@ -136,22 +137,21 @@ package struct QuorumStage {
         return quorum.operations.count - 1
     }
 
-    /// The loader is done.
+    /// Completes the operation's loader with `value`.
     package mutating func finishLoad(_ id: Int, _ value: Int) { quorum.loaded(id, value) }
 
-    /// Whether the loader runs.
     package func isLoading(_ id: Int) -> Bool { if case .loading = quorum.operations[id].progress { true } else { false } }
 
-    /// Voters take long: all others are asked.
+    /// Simulates slow voters, which makes the operation query all remaining voters.
     package mutating func hurry(_ id: Int) { quorum.hurry(id) }
 
-    /// All over, under the placement of now.
+    /// Restarts the operation under the caller's current placement.
     package mutating func again(_ id: Int) { quorum.tryAgain(id) }
 
-    /// The caller's time is over.
+    /// Makes the operation time out.
     package mutating func giveUp(_ id: Int) { quorum.giveUp(id) }
 
-    /// A write of which only these voters are asked, and which reaches only those; the rest stays on its way.
+    /// Runs a write whose stamp query reaches only `asked` and whose value reaches only `reached`. Its other messages stay in flight.
     @discardableResult package mutating func set(
         _ value: Int?, key: Int = 0, at caller: Int, asking asked: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
     ) -> Int {
@@ -160,13 +160,13 @@ package struct QuorumStage {
         return id
     }
 
-    /// As ``set(_:key:at:asking:reaching:ttlMilliseconds:)``: whether it is complete.
+    /// Like ``set(_:key:at:asking:reaching:ttlMilliseconds:)``, but returns the outcome of the write.
     package mutating func write(_ value: Int?, at caller: Int, asking asked: [Int], reaching reached: [Int]? = nil) -> Outcome {
         let id = set(value, at: caller, asking: asked, reaching: reached)
         return outcome(id)
     }
 
-    /// Only these are asked, and only those are written to.
+    /// Advances an operation, delivering its queries only to `asked` and its writes only to `reached`.
     package mutating func go(_ id: Int, asking asked: [Int], reaching reached: [Int]) {
         let mayArrive = { (message: Envelope) in
             guard message.operation == id else { return false }
@@ -183,7 +183,7 @@ package struct QuorumStage {
         run(mayArrive)
     }
 
-    /// A read that only these voters hear of.
+    /// Runs a read whose messages reach only `voters`.
     package mutating func get(key: Int = 0, at caller: Int, from voters: [Int]) -> Outcome {
         let id = beginGet(key: key, at: caller)
         go(id, asking: voters, reaching: voters)
@@ -201,14 +201,14 @@ package struct QuorumStage {
 
     package mutating func evict(_ peer: Int, key: Int = 0) { quorum.evict(peer, key) }
 
-    /// There is no room at this peer for what a write brings next.
+    /// Makes the next write at `peer` fail for lack of room.
     package mutating func refuse(at peer: Int) { quorum.peers[peer].refuses = true }
 
     package func guardStamp(_ peer: Int, key: Int = 0) -> Stamp { quorum.guardStamp(peer, key) }
 
     package func held(_ peer: Int, key: Int = 0) -> Int? { quorum.known(peer, key: key, wantsValue: true).1 }
 
-    /// Why what was read is not what a register would have given; nil: it is.
+    /// Describes the first failed check or linearizability violation, or is nil if there is none.
     package var violation: String? {
         if let problem = quorum.problem { return problem }
         var copy = quorum

@@ -1,26 +1,26 @@
-/// What callers did to one key and what they got, and whether one register that may forget explains it.
+/// Records the operations on one key and checks that they are linearizable for a register that may lose its value at any time.
 ///
-/// Search with memory of (done, value) after Wing and Gong, "Testing and Verifying Concurrent Objects", 1993, and Lowe, "Testing for
-/// Linearizability", 2017.
+/// The check is a depth-first search that memoizes (completed operations, value). See Wing and Gong, "Testing and Verifying Concurrent
+/// Objects", 1993, and Lowe, "Testing for Linearizability", 2017.
 package struct RegisterHistory: Sendable {
     package enum Action: Hashable, Sendable {
-        /// Each value is written once; nil: a removal.
+        /// A write of a unique value, or a removal if the value is nil.
         case write(Int?)
-        /// A hit; a miss says nothing.
+        /// A hit. Misses are not recorded, because a cache may always miss.
         case read(Int)
     }
 
     package struct Event: Hashable, Sendable {
         package var action: Action
         package var start: Int64
-        /// `Int64.max`: it is not known whether or when it took effect.
+        /// The completion time, or `Int64.max` if it is unknown whether or when the operation took effect.
         package var end: Int64
 
         package init(_ action: Action, start: Int64, end: Int64) { (self.action, self.start, self.end) = (action, start, end) }
     }
 
     package var events: [Event] = []
-    /// Steps before the search gives up, which counts as a failure.
+    /// The search gives up after this many steps, which counts as a failure.
     package static let stepsMax = 200_000
 
     package init() {}
@@ -30,11 +30,12 @@ package struct RegisterHistory: Sendable {
         var value: Int?
     }
 
-    /// Whether some order of the events, each within its time, explains every hit. At most 63 events.
+    /// Whether every hit is consistent with some order in which each event takes effect between its start and its end. This is always false
+    /// for more than 63 events.
     package var isLinearizable: Bool {
         guard events.count < 64 else { return false }
         let certain = events.indices.reduce(UInt64(0)) { events[$1].end < .max ? $0 | 1 << UInt64($1) : $0 }
-        var seen: Set<State> = []  // asked for membership, never iterated
+        var seen: Set<State> = []  // Never iterated, to keep runs deterministic.
         var stack = [State(done: 0, value: nil)]
         var steps = 0
         while let state = stack.popLast() {
@@ -42,7 +43,7 @@ package struct RegisterHistory: Sendable {
             guard seen.insert(state).inserted else { continue }
             steps += 1
             if steps > Self.stepsMax { return false }
-            // Whatever began after some undone event had ended comes later than that.
+            // An event cannot come next if it started after another remaining event had ended.
             var limit = Int64.max
             for index in events.indices where state.done >> UInt64(index) & 1 == 0 { limit = min(limit, events[index].end) }
             for index in events.indices where state.done >> UInt64(index) & 1 == 0 && events[index].start <= limit {

@@ -1,17 +1,19 @@
-/// The retransmission time as Linux computes it (tcp_rtt_estimator): the smoothed round trip and four deviations, of which it forgets slowly.
-/// An acknowledgement that was lost makes the next sample long, so at high loss this is far above its least value of 200 ms.
+/// Computes the retransmission timeout as Linux does in `tcp_rtt_estimator`: the smoothed round-trip time plus four mean deviations, with a
+/// deviation that decays slowly.
+///
+/// A lost acknowledgement inflates the next sample, so under heavy loss the timeout is far above its minimum of 200 ms.
 struct RoundTripEstimate {
     private static let least: Int64 = 200_000_000
     static let timeoutMax: Int64 = 120_000_000_000
 
     private(set) var smoothed: Int64 = 1_000_000
-    private var deviation: Int64 = 2_000_000  // four of them
+    private var deviation: Int64 = 2_000_000  // Four times the mean deviation.
     private var deviationMax = least
     private var variance = least
-    /// Number of the segment whose acknowledgement ends the present round.
+    /// The number of the segment whose acknowledgement ends the current round.
     private var roundEnd = 0
 
-    /// Before back-off, in nanoseconds.
+    /// The timeout before backoff, in nanoseconds.
     var timeout: Int64 { smoothed + variance }
 
     func timeout(backoff: Int) -> Int64 { min(Self.timeoutMax, timeout << Int64(min(backoff, 10))) }

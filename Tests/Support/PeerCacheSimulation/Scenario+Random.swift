@@ -2,7 +2,7 @@ internal import PeerCacheTestTools
 extension Scenario {
     private static let second: Int64 = 1_000_000_000
 
-    /// A small cluster and a dozen faults of all kinds within a minute and a half; the same seed gives the same scenario.
+    /// Returns a small cluster with up to a dozen random faults in about a minute and a half. The same seed gives the same scenario.
     package static func random(seed: UInt64) -> Scenario {
         var random = SeededRandom(seed: seed &* 0xD134_2543_DE82_EF95 &+ 7)
         var scenario = Scenario(peers: [2, 3, 3, 4, 5, 5, 7, 9, 12, 16][random.below(10)])
@@ -24,14 +24,15 @@ extension Scenario {
         return scenario
     }
 
-    /// The same without fault number `index`.
+    /// Returns a copy of the scenario without the fault at `index`.
     package func without(fault index: Int) -> Scenario {
         var smaller = self
         smaller.faults.remove(at: index)
         return smaller
     }
 
-    /// Leaves out faults one by one while the run still fails. At most one run per fault and round, three rounds.
+    /// Minimizes a failing scenario by removing faults one at a time while it still fails. It makes at most three passes, with one run per
+    /// fault in each.
     package func shrunk(seed: UInt64) -> Scenario {
         var smallest = self
         for _ in 0..<3 {

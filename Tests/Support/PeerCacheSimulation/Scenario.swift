@@ -2,12 +2,12 @@ package import PeerCacheMembership
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// How messages travel: all on streams, or probes and gossip as messages of their own that may get lost.
+/// How gossip is transported: entirely over streams, or with probes and gossip sent as datagrams that may be lost.
 package enum Carriage: String, Hashable, Sendable { case streams, messages }
 
-/// What happens to a cluster: everything that a run depends on besides its seed.
+/// The configuration and faults of a ``SimulatedCluster`` run. Together with the seed, it determines the whole run.
 ///
-/// Peers sit on *seats*, numbered from 0: a host with an address. A restart puts a new process on a seat.
+/// A *seat* is a host with a fixed address. Seats are numbered from 0, and a restart puts a new process on the same seat.
 package struct Scenario: Hashable, Sendable {
     package struct TimedFault: Hashable, Sendable {
         /// Nanoseconds since the start.
@@ -19,71 +19,73 @@ package struct Scenario: Hashable, Sendable {
             self.fault = fault
         }
     }
-    /// Seats whose processes start at the beginning.
+    /// The number of seats on which a process starts at the beginning.
     package var peers: Int
     package var carriage = Carriage.streams
     package var quality = LinkQuality()
     package var configuration = GossipConfiguration()
-    /// The first starts come at random within this time, in nanoseconds.
+    /// The initial processes start at random times within this many nanoseconds.
     package var startSpread: Int64 = 0
-    /// In order of time.
+    /// The faults in chronological order.
     package var faults: [TimedFault] = []
-    /// When everything that is broken gets whole again; crashed and lost seats stay empty.
+    /// The time at which all faults are healed. Crashed processes and lost hosts are not restarted.
     package var length: Int64 = 0
-    /// Time after `length` by which all views must be equal.
+    /// All membership views must converge within this time after `length`.
     package var healLimit: Int64 = 60_000_000_000
-    /// Zones that the seats take in turn; 0: none.
+    /// The number of zones, which are assigned to seats round-robin. Zero disables zones.
     package var zones = 0
 
     package init(peers: Int) { self.peers = peers }
 }
 
-/// One thing that goes wrong, or is done. Seats are numbers; times are in nanoseconds. A fault that finds nobody does nothing.
+/// A failure or an operator action to inject into a ``SimulatedCluster``.
+///
+/// `Int` values are seat numbers, and times are in nanoseconds. A fault whose target does not exist has no effect.
 package enum Fault: Hashable, Sendable {
-    // Processes.
-    /// kill -9: the kernel closes the sockets and refuses.
+    // Process faults.
+    /// Simulates `kill -9`. The kernel closes the sockets and refuses new connections.
     case crash(Int)
-    /// The host is gone: silence.
+    /// The host disappears and stops responding to packets.
     case loseHost(Int)
-    /// SIGSTOP: the kernel goes on, timers fire late.
+    /// Simulates SIGSTOP. The kernel keeps running, and the process's timers fire late.
     case pause(Int, for: Int64)
-    /// Each input takes up to this long.
+    /// The process takes up to the given time to handle each input.
     case slow(Int, by: Int64, for: Int64)
     case clockOffset(Int, milliseconds: Int64)
-    /// A new process where none runs, with a new identity.
+    /// Starts a process with a new identity on an empty seat.
     case start(Int)
-    /// Crash, and a new process at the address after the time given.
+    /// Crashes the process and starts a new one at the same address after the given delay.
     case restart(Int, after: Int64)
-    /// A process on an empty seat with the identity of another one: a cloned computer.
+    /// Starts a process on an empty seat with the identity of an existing one, as on a cloned machine.
     case clone(Int, to: Int)
     case leave(Int)
     case update(Int)
-    /// A process of another cluster takes the seat.
+    /// Starts a process that belongs to a different cluster.
     case startStranger(Int)
-    // Paths.
+    // Network faults.
     case cutOneWay(from: Int, to: Int, for: Int64)
     case partition([[Int]], for: Int64)
     case lossPerMillion(UInt32, for: Int64)
-    // A proxy before the peer.
+    // Faults of a proxy in front of the peer.
     case reset(Int)
     case refuseInbound(Int, for: Int64)
     case refuseOutbound(Int, for: Int64)
     case refuseBoth(Int, for: Int64)
     case refuseFrom(Int, dialers: [Int], for: Int64)
-    /// Accepts and hangs while nobody listens.
+    /// The proxy accepts connections even if no process is listening, and then never responds.
     case acceptForDead(Int, for: Int64)
-    // Discovery, of one seat or of all (nil).
+    // A discovery fault at one seat, or at all seats if the seat is nil.
     case discovery(Int?, DiscoveryState, for: Int64)
 }
 
-/// What discovery answers.
+/// How the simulated discovery responds.
 package enum DiscoveryState: Hashable, Sendable {
-    /// The seats in use.
+    /// Returns the addresses of all occupied seats.
     case right
-    /// What it answered when the state began.
+    /// Keeps returning the addresses that were correct when the fault began.
     case stale
     case empty
-    /// Of the right answer only the first so many.
+    /// Returns only the given number of addresses from the start of the correct list.
     case partial(Int)
     case failing
 }

@@ -2,7 +2,7 @@ internal import PeerCacheCore
 internal import PeerCacheMembership
 internal import PeerCacheProtocol
 
-/// What a machine wants done.
+/// Executes the effects that a `GossipMachine` requests.
 extension SimulatedCluster {
     func perform(_ effect: GossipMachine.Effect, by peer: SimulatedPeer) {
         switch effect {
@@ -27,7 +27,7 @@ extension SimulatedCluster {
         counts.dialsMax = max(counts.dialsMax, peer.dials.count)
         network.schedule(.dialLimit(stream), at: time + limit)
         if network.hosts[peer.seat].refusesOutbound { return network.schedule(.refusedHere(stream), at: time + 200_000) }
-        // Without a host at the address nobody answers.
+        // If there is no host at the address, the dial times out.
         if let seat = seats[address] { network.dial(stream, target: seat) }
     }
 
@@ -72,7 +72,7 @@ extension SimulatedCluster {
 
     // MARK: Discovery
 
-    /// Nil: it failed.
+    /// Returns the discovered addresses, or nil if discovery fails.
     func discover(for peer: SimulatedPeer) -> [PeerAddress]? {
         let right = { self.network.hosts.indices.filter { self.network.hosts[$0].process >= 0 }.map(Self.address) }
         switch discovery[peer.seat] {
@@ -99,7 +99,7 @@ extension SimulatedCluster {
 }
 
 extension GossipMessage {
-    /// Whether it carries whole tables, or parts of them: on streams, also where links carry messages.
+    /// Whether the message is part of a member table sync. Such messages always use streams, even if other gossip uses datagrams.
     package var isTable: Bool {
         switch self {
         case .ranges, .summary, .fetch, .sync: true
@@ -109,7 +109,7 @@ extension GossipMessage {
 }
 
 extension GossipMachine.Evidence {
-    /// For the trace.
+    /// The number that represents this evidence in the trace hash.
     var code: UInt64 {
         switch self {
         case .established: 0

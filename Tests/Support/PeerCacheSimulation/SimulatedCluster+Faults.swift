@@ -1,12 +1,12 @@
 internal import PeerCacheMembership
 internal import PeerCacheTestTools
 
-/// What goes wrong.
+/// Fault injection.
 extension SimulatedCluster {
-    /// Time after a disturbance in which verdicts about the seat are excused: they may have been on their way.
+    /// How long after a fault its seat may still be declared dead, because the declaration may already have been in progress.
     static let excusedAfter: Int64 = 30_000_000_000
 
-    /// Does it now; what has a duration is undone by itself. False: there was nobody to do it to.
+    /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
     @discardableResult package func apply(_ fault: Fault) -> Bool {
         let isDone = perform(fault)
         if isDone { counts.faultsDone += 1 } else { counts.faultsIdle += 1 }
@@ -31,9 +31,9 @@ extension SimulatedCluster {
             after(pause) { $0.start(seat: seat) }
             return true
         case .clone(let seat, let other):
-            // Alone, the two would meet but each other, which looks like meeting oneself at a second address.
+            // Without a third peer, the clones would only meet each other, which looks like a peer reaching itself at a second address.
             guard let number = process(on: seat), present.count > 1 else { return false }
-            // Whoever meets the other one draws a new identity; the old one is dead.
+            // The clone that detects the duplicate takes a new identity, and the old identity is declared dead.
             for seat in [seat, other] { disturb(seat, for: Self.excusedAfter) }
             return start(seat: other, cloneOf: number) != nil
         case .leave(let seat): return leave(seat: seat)
@@ -58,7 +58,7 @@ extension SimulatedCluster {
 
     private func performAtProxy(_ fault: Fault) -> Bool {
         switch fault {
-        // Of two, each is the only observer: its own broken path looks like the other's end.
+        // With two peers, each is the other's only observer and cannot distinguish a broken path from a crash.
         case .refuseInbound(_, let duration) where scenario.peers == 2, .refuseOutbound(_, let duration) where scenario.peers == 2,
             .refuseBoth(_, let duration) where scenario.peers == 2:
             for seat in disturbedUntil.indices { disturb(seat, for: duration) }
@@ -90,10 +90,10 @@ extension SimulatedCluster {
         return true
     }
 
-    /// So few peers that one who is cut off from a member is a large part of those who could speak for it.
+    /// Whether the cluster is so small that one peer that is cut off from a member is a large share of that member's observers.
     private var isSmall: Bool { scenario.peers < 5 }
 
-    /// What happens now or soon to a seat is its own fault.
+    /// Excuses declaring the seat's process dead for `duration` plus ``excusedAfter``.
     func disturb(_ seat: Int, for duration: Int64) {
         guard seat < disturbedUntil.count else { return }
         disturbedUntil[seat] = max(disturbedUntil[seat], time + duration + Self.excusedAfter)
@@ -101,14 +101,14 @@ extension SimulatedCluster {
 
     // MARK: Processes
 
-    /// kill -9: sockets are closed by the kernel, which keeps trying to say so, and data for them is reset.
+    /// Simulates `kill -9`. The kernel closes the sockets, retransmits the close if necessary, and answers further data with a reset.
     @discardableResult package func crash(seat: Int) -> Bool {
         guard let number = process(on: seat) else { return false }
         end(peers[number], isSilent: false)
         return true
     }
 
-    /// The host and all on it is gone.
+    /// Removes the host and its process without notifying any peer.
     @discardableResult package func loseHost(seat: Int) -> Bool {
         guard let number = process(on: seat) else { return false }
         end(peers[number], isSilent: true)
@@ -155,7 +155,7 @@ extension SimulatedCluster {
         return undo(after: duration) { $0.peers[number].slowness = 0 }
     }
 
-    /// Announces, hands over for half a second, stops, and the process ends a second later.
+    /// Leaves gracefully. The peer announces its departure, stops after half a second of handoff, and exits one second later.
     private func leave(seat: Int) -> Bool {
         guard let number = process(on: seat), !peers[number].hasLeft else { return false }
         peers[number].hasLeft = true
@@ -164,7 +164,7 @@ extension SimulatedCluster {
         return undo(after: 1_500_000_000) { if $0.peers[number].isUp { $0.end($0.peers[number], isSilent: false) } }
     }
 
-    // MARK: Paths
+    // MARK: Network
 
     private func partition(_ groups: [[Int]], _ duration: Int64) -> Bool {
         var sides = [Int](repeating: 0, count: network.hosts.count)
@@ -174,7 +174,7 @@ extension SimulatedCluster {
         return undo(after: duration) { if $0.network.sides == sides { $0.network.sides = [] } }
     }
 
-    /// All connections of the seat break at both ends.
+    /// Resets both ends of all of the seat's connections.
     private func reset(_ seat: Int) -> Bool {
         guard let number = process(on: seat) else { return false }
         let peer = peers[number]
@@ -200,7 +200,7 @@ extension SimulatedCluster {
         let chosen = seat.map { [$0] } ?? Array(discovery.indices)
         for seat in chosen where seat < discovery.count {
             let answer = network.hosts.indices.filter { network.hosts[$0].process >= 0 }.map(Self.address)
-            // Nobody was there: addresses of a time before.
+            // No process is running, so make up addresses from an earlier deployment.
             staleAnswers[seat] = answer.isEmpty ? (0..<3).map { Self.address(60_000 + $0) } : answer
             discovery[seat] = state
         }
@@ -211,7 +211,7 @@ extension SimulatedCluster {
 
     // MARK: Healing
 
-    /// Makes whole what is broken. What crashed stays away.
+    /// Ends all faults. Crashed processes are not restarted.
     package func heal() {
         network.cuts = []
         network.sides = []

@@ -1,7 +1,7 @@
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// What must never happen, looked at after every input.
+/// The membership invariants, which are checked after every input.
 extension SimulatedCluster {
     // MARK: Events
 
@@ -26,7 +26,7 @@ extension SimulatedCluster {
         onEvent?(peer.number, event)
     }
 
-    /// The owner's duty: a new identity, a new machine, another join.
+    /// Handles a duplicate identity as the machine's owner must: by joining again with a new identity and a new machine.
     private func redraw(_ peer: SimulatedPeer) {
         if !cloned.contains(peer.id) { violate("peer \(peer.number) saw a duplicate of itself where there is none") }
         after(1_000_000) { cluster in
@@ -58,12 +58,12 @@ extension SimulatedCluster {
         if checksEveryChange { compare(view, at: peer) }
     }
 
-    /// Looks at every table now, also where changes are not looked at one by one.
+    /// Checks every member table now, even if ``checksEveryChange`` is off.
     package func checkTables() {
         for peer in peers where peer.isUp { compare(peer.machine.snapshot(), at: peer) }
     }
 
-    /// Both lists are in id order.
+    /// Checks a view against the peer's previous one. Both member lists are sorted by ID.
     private func compare(_ view: MembershipView, at peer: SimulatedPeer) {
         var known: [KnownMember] = []
         known.reserveCapacity(view.members.count)
@@ -91,7 +91,7 @@ extension SimulatedCluster {
         peer.known = known
     }
 
-    /// Old news must not undo a verdict, and incarnations only rise.
+    /// Checks that incarnations never decrease and that stale gossip does not revive a dead or departed member.
     private func checkStep(from old: KnownMember, to new: KnownMember, at peer: SimulatedPeer) {
         let subject = { "of \(self.numbers[new.id].map(String.init) ?? new.id.description) at peer \(peer.number)" }
         if new.incarnation < old.incarnation { violate("incarnation \(subject()) fell from \(old.incarnation) to \(new.incarnation)") }
@@ -104,7 +104,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Only the owner issues incarnations, `leaving` and `left`.
+    /// Checks that incarnations and the statuses `leaving` and `left` originate from the member itself.
     private func checkBelief(_ member: Member, at peer: SimulatedPeer) {
         guard let number = numbers[member.record.id] else { return violate("peer \(peer.number) knows a member that never started") }
         let subject = peers[number]
@@ -118,17 +118,17 @@ extension SimulatedCluster {
 
     // MARK: The end of a run
 
-    /// Runs the scenario to its end and through the heal phase. Returns what was wrong, first things first; empty: nothing.
+    /// Runs the scenario and the healing phase that follows. Returns the violations in chronological order.
     package func run() -> [String] {
         start()
         advance(to: scenario.length)
         heal()
         let healed = advance(upTo: scenario.healLimit, step: 250_000_000) { $0.agrees }
         if healed == nil { violate("views differ \(scenario.healLimit / 1_000_000_000) s after the network was whole") }
-        // Still so when all timers of the last faults have run, and nobody was judged meanwhile.
+        // The views must still agree after all timers from the last faults have fired, without further deaths in between.
         advance(by: 20_000_000_000)
         if healed != nil, !agrees { violate("views that were equal came to differ") }
-        // What somebody said of a member who never heard it runs out by itself: at most 18 s, times 8 in a peer that was in trouble.
+        // An accusation that never reached its target expires after at most 18 s, or 8 times that on a peer with poor local health.
         if present.contains(where: { !peers[$0].machine.isCalm }) {
             _ = advance(upTo: 150_000_000_000, step: 250_000_000) { cluster in
                 cluster.present.allSatisfy { cluster.peers[$0].machine.isCalm }

@@ -3,9 +3,9 @@ internal import PeerCacheMembership
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// What the shell does around a machine: connections, codec, clock, timer.
+/// Stands in for the I/O layer around a `GossipMachine`: connections, codec, clock and timer.
 extension SimulatedCluster {
-    // MARK: To the machine
+    // MARK: Machine input
 
     func input(_ input: GossipMachine.Input, to peer: SimulatedPeer) {
         let now = Instant(nanoseconds: time, hlc: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
@@ -30,7 +30,7 @@ extension SimulatedCluster {
 
     private func setTimer(of peer: SimulatedPeer) {
         guard var deadline = peer.deadline else { return }
-        // A machine that wants its tick in the past again and again would stop the time.
+        // Virtual time would stop if a machine kept requesting a tick in the past.
         if deadline <= time, peer.inputsNow > 1_000 { deadline = time + 1_000_000 }
         if let wakesAt = peer.wakesAt, wakesAt <= deadline { return }
         peer.wakesAt = max(deadline, time)
@@ -44,7 +44,7 @@ extension SimulatedCluster {
         if let deadline = peer.deadline, deadline <= time { input(.tick, to: peer) } else { setTimer(of: peer) }
     }
 
-    // MARK: From the network
+    // MARK: Network events
 
     func take(_ happening: SimulatedNetwork.Happening) {
         switch happening {
@@ -99,7 +99,7 @@ extension SimulatedCluster {
         gate(.evidence(connection, evidence), peer)
     }
 
-    // MARK: The process takes its time
+    // MARK: Paused and slow processes
 
     func gate(_ held: SimulatedPeer.Held, _ peer: SimulatedPeer) {
         guard peer.isUp else { return }
@@ -110,7 +110,7 @@ extension SimulatedCluster {
         network.schedule(.slow(process: peer.number), at: peer.busyUntil)
     }
 
-    /// Old timers and what the kernel kept come together; which is first, chance decides.
+    /// Resumes a paused process. Its overdue timer and the input that the kernel buffered are handled in random order.
     func resume(_ peer: SimulatedPeer) {
         guard peer.isUp, peer.isPaused else { return }
         peer.isPaused = false
@@ -215,7 +215,7 @@ extension SimulatedCluster {
         for message in messages where peer.isUp { input(.message(message, from: sender, on: connection), to: peer) }
     }
 
-    /// Merges the frame's clock first, as the shell does. Empty: the codec refused the frame.
+    /// Merges the frame's clock, as the library does, and then decodes the frame. Returns no messages if the codec rejects it.
     private func decoded(_ frame: UnsafeRawBufferPointer, for peer: SimulatedPeer) -> [GossipMessage] {
         if let clock = WireDecoder.clock(of: frame) {
             _ = peer.clock.merge(clock, wallMilliseconds: wallMilliseconds(peer.seat), offsetMillisecondsMax: 10_000)

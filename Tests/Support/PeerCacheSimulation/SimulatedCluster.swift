@@ -3,49 +3,50 @@ package import PeerCacheMembership
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// A cluster on virtual time: the gossip machine of every peer, the wire codec on every message, a network that misbehaves.
+/// Simulates cluster membership on virtual time. Each peer runs the library's `GossipMachine`, and every message passes through the wire
+/// codec and a faulty network.
 ///
-/// A pure function of (scenario, seed): the same pair gives the same ``trace`` on every machine. Not for several threads.
+/// A run is deterministic: the same scenario and seed give the same ``trace`` on every machine. This class is not thread-safe.
 package final class SimulatedCluster {
     package let scenario: Scenario
     let network: SimulatedNetwork
-    /// Every process that ever ran, in order of start.
+    /// All processes that have ever run, in start order. A process's number is its index here.
     private(set) var peers: [SimulatedPeer] = []
-    /// The first process with this id, and the ids that a clone had too; looked up.
+    /// The number of the first process with each ID. `cloned` holds the IDs that a clone also used. Neither is iterated.
     var numbers: [PeerID: Int] = [:]
     var cloned: Set<PeerID> = []
-    var seats: [PeerAddress: Int] = [:]  // looked up
+    var seats: [PeerAddress: Int] = [:]  // Never iterated, to keep runs deterministic.
     var random: SeededRandom
-    /// By seat, as ``staleAnswers``.
+    /// The discovery state of each seat. ``staleAnswers`` is also indexed by seat.
     var discovery: [DiscoveryState] = []
     var staleAnswers: [[PeerAddress]] = []
-    /// Called after each event of a machine: number of the observer, the event.
+    /// Called for each membership event with the number of the process that observed it.
     package var onEvent: ((Int, MembershipEvent) -> Void)?
-    /// Called after each trace of a machine: number of the process, the trace.
+    /// Called for each trace record with the number of the process that emitted it.
     package var onTrace: ((Int, GossipTrace) -> Void)?
-    /// Called when a handshake is done: number of the process, of the one at the other end, whether the other side dialled.
+    /// Called when a handshake completes, with the local and remote process numbers and whether the connection is inbound.
     package var onEstablished: ((Int, Int, Bool) -> Void)?
-    /// Whether every change of a table is compared with the table before it. O(members) per change.
+    /// Whether each change of a member table is checked against the previous table, which costs O(members) per change.
     package var checksEveryChange = true
 
     package internal(set) var counts = SimulationCounts()
-    /// What must never happen and did, with its time. At most 32.
+    /// The first 32 invariant violations, with their times.
     package internal(set) var violations: [String] = []
-    /// Verdicts about processes that ran, once per id and incarnation.
+    /// The running processes that were declared dead, recorded once per ID and incarnation.
     package internal(set) var wrongVerdicts: [WrongVerdict] = []
-    var judged: [PeerID: UInt32] = [:]  // looked up
-    /// Hash over everything that the machines were told and wanted, in order.
+    var judged: [PeerID: UInt32] = [:]  // Never iterated, to keep runs deterministic.
+    /// A running hash of the machines' inputs and effects, which tests use to check determinism.
     package internal(set) var trace: UInt64 = 0
 
     var effects: [GossipMachine.Effect] = []
     private var actions: [(SimulatedCluster) -> Void] = []
     let decoder = WireDecoder()
-    /// Until when what happens to a seat excuses verdicts about it.
+    /// For each seat, the time until which a fault excuses declaring its process dead.
     var disturbedUntil: [Int64] = []
 
     static let wallStart: UInt64 = 1_700_000_000_000
 
-    /// Nothing has started yet: ``start()``.
+    /// Creates the cluster without starting any process. Call ``start()`` to do that.
     package init(_ scenario: Scenario, seed: UInt64) {
         self.scenario = scenario
         network = SimulatedNetwork(seed: seed &* 0x9E37_79B9_7F4A_7C15 &+ 1)
@@ -58,7 +59,7 @@ package final class SimulatedCluster {
         PeerAddress(host: "10.\(seat >> 16).\(seat >> 8 & 255).\(seat & 255)", port: 7600)
     }
 
-    /// Makes the seat and all below it.
+    /// Creates all missing seats up to and including `seat`.
     func prepare(_ seat: Int) {
         while network.hosts.count <= seat {
             seats[Self.address(network.hosts.count)] = network.hosts.count
@@ -73,10 +74,10 @@ package final class SimulatedCluster {
 
     package var time: Int64 { network.time }
 
-    /// What all packets took, headers, TLS records and acknowledgements included.
+    /// The total size of all packets, including headers, TLS records and acknowledgements.
     package var wireBytes: Int64 { network.wireBytes }
 
-    /// Starts the scenario's peers and lays out its faults.
+    /// Starts the scenario's peers and schedules its faults.
     package func start() {
         for seat in 0..<scenario.peers {
             let at = scenario.startSpread > 0 ? random.duration(0...scenario.startSpread) : 0
@@ -91,7 +92,7 @@ package final class SimulatedCluster {
         while let happening = network.next(until: end) { take(happening) }
     }
 
-    /// Runs until the condition holds, looking every `step`; nil: it did not within `limit`.
+    /// Runs until the condition holds, checking it every `step`. Returns the elapsed time, or nil if `limit` is reached first.
     package func advance(upTo limit: Int64, step: Int64 = 10_000_000, until condition: (SimulatedCluster) -> Bool) -> Int64? {
         let begin = time
         while !condition(self) {
@@ -101,7 +102,7 @@ package final class SimulatedCluster {
         return time - begin
     }
 
-    /// Does something later.
+    /// Schedules an action after a delay.
     package func after(_ nanoseconds: Int64, _ action: @escaping (SimulatedCluster) -> Void) {
         actions.append(action)
         network.schedule(.action(actions.count - 1), at: time + nanoseconds)
@@ -111,10 +112,10 @@ package final class SimulatedCluster {
 
     // MARK: Processes
 
-    /// Starts a process on an empty seat and joins it. Returns its number; nil: the seat is taken.
+    /// Starts a process on an empty seat and makes it join. Returns its number, or nil if the seat is occupied.
     /// - Parameters:
-    ///   - original: the process whose identity it has, as a cloned computer would.
-    ///   - advertised: what it takes for its address; nil: that of the seat.
+    ///   - original: A process whose identity the new one copies, as on a cloned machine.
+    ///   - advertised: The address to advertise. The default is the seat's address.
     @discardableResult package func start(
         seat: Int, isStranger: Bool = false, name: String? = nil, cloneOf original: Int? = nil, advertised: PeerAddress? = nil
     ) -> Int? {
@@ -155,9 +156,9 @@ package final class SimulatedCluster {
         return UInt64(max(0, now))
     }
 
-    // MARK: What to look at
+    // MARK: Inspection
 
-    /// Numbers of the processes that run, strangers and those that leave excepted.
+    /// The numbers of the running processes, except those that are leaving or belong to another cluster.
     package var present: [Int] { peers.indices.filter { peers[$0].isUp && !peers[$0].hasLeft && !peers[$0].isStranger } }
 
     package func view(_ number: Int) -> MembershipView { peers[number].machine.snapshot() }
@@ -166,7 +167,7 @@ package final class SimulatedCluster {
     package func number(of id: PeerID) -> Int? { numbers[id] }
     package func isPaused(_ number: Int) -> Bool { peers[number].isPaused }
 
-    /// Every process that runs holds exactly those that run for placed, and all digests are equal.
+    /// Whether all table digests are equal and each running process has exactly the running processes as its placed members.
     package var agrees: Bool {
         let present = present
         guard let first = present.first else { return true }
@@ -176,13 +177,13 @@ package final class SimulatedCluster {
         return present.allSatisfy { view($0).placed.map(\.id) == expected }
     }
 
-    /// Every process that runs holds exactly those that run for placed, whatever it knows of the departed.
+    /// Like ``agrees``, but ignores differences in the records of departed members.
     package var placementsAgree: Bool {
         let present = present, expected = present.map { peers[$0].id }.sorted()
         return present.allSatisfy { view($0).placed.map(\.id) == expected }
     }
 
-    /// How many processes hold `number` for present.
+    /// Returns how many processes consider process `number` a present member.
     package func holders(of number: Int) -> Int {
         present.count { view($0).member(peers[number].id)?.status.isPresent == true }
     }
@@ -192,34 +193,34 @@ package final class SimulatedCluster {
     }
 }
 
-/// What a run did: whoever exercised nothing has proved nothing.
+/// Counts the events of a run, so that tests can check that it actually exercised the protocol.
 package struct SimulationCounts: Hashable, Sendable {
     package var starts = 0
     package var inputs = 0
     package var messages = 0
-    /// Encoded gossip, and 28 for each message.
+    /// The size of the encoded gossip, plus 28 bytes of headers per message.
     package var messageBytes: Int64 = 0
     package var joined = 0, suspected = 0, refuted = 0, dead = 0, left = 0, returned = 0
     package var dials = 0
-    /// Dials in flight of one peer, the most.
+    /// The highest number of concurrent dials by one peer.
     package var dialsMax = 0
-    /// Sends that found no connection.
+    /// Messages that were not sent because there was no connection.
     package var unsent = 0
     package var faultsDone = 0, faultsIdle = 0
-    /// Processes that drew a new identity.
+    /// Processes that restarted with a new identity after detecting a duplicate.
     package var redrawn = 0
-    /// Warnings that others cannot dial what a peer advertises.
+    /// Warnings that a peer's advertised address is unreachable.
     package var unreachable = 0
     package var largestMessage = 0
 }
 
-/// A verdict about a process that ran.
+/// A false positive of the failure detector: a running process was declared dead.
 package struct WrongVerdict: Hashable, Sendable {
     package var at: Int64
     package var observer: Int
     package var subject: Int
     package var cause: DeathCause
     package var incarnation: UInt32
-    /// The subject was paused or cut off by a fault just before.
+    /// Whether a fault had recently paused or isolated the process.
     package var isExcused: Bool
 }

@@ -2,36 +2,39 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// Instances that share one value, on virtual time: they join, leave, are killed while one reloads, are cut off and come back. What each decides is the
-/// library's ``EverywhereMachine``; members hear of each other by lists that they send around. A pure function of the seed.
+/// Simulates instances that share an `Everywhere` value, on virtual time. Instances join, are killed during a reload, and are partitioned
+/// and reconnected.
+///
+/// The library's ``EverywhereMachine`` makes all decisions, while membership is a simple exchange of member tables. The seed determines the
+/// whole run.
 package struct SimulatedEverywhere {
-    /// What the library could do wrong.
+    /// Deliberate implementation bugs that the checks must detect.
     package enum Mistake: Sendable {
-        /// Whoever asks gets the value, also one that is not known as a member.
+        /// An instance sends its value to any requester, even one that is not a known member.
         case answersStrangers
-        /// An instance confirms a value to one that sees other members.
+        /// An instance confirms a value to a requester that has a different member list.
         case confirmsToAll
     }
 
     private struct Peer {
         var id: PeerID
         var machine: EverywhereMachine
-        /// What the data source had when the value that readers see was loaded.
+        /// The data source version of the value that readers currently see.
         var version = 0
-        /// The value that is passed on.
+        /// The value that this instance sends to others.
         var held = Value(version: 0, schema: 0)
-        /// Stands for the fields of the value's type. In every fourth seed, instances differ in it, as during a deploy.
+        /// Represents the fields of the value's type. For every fourth seed, instances have different schemas, as during a deploy.
         var schema = 0
-        /// Who is there, by a number that rises: even if present, odd if gone.
+        /// An increasing state number for each member, which is even if the member is present and odd if it is gone.
         var table: [PeerID: Int] = [:] { didSet { members = nil } }
-        /// Made of the table when it is needed.
+        /// The member list, derived lazily from `table`.
         var members: EverywhereMachine.Members?
-        /// When a member was first found unreachable.
+        /// The time at which each member was first found unreachable.
         var missedSince: [PeerID: Int64] = [:]
         var isAlive = true, isCut = false
-        /// Of a version that does not know such values.
+        /// Whether the instance runs an older library version that does not support `Everywhere` values.
         var isOld = false
-        /// It was cut off, and the lists have not been equal since.
+        /// Whether the instance was partitioned and the member tables have not converged since.
         var isApart = false
         var clock = HybridLogicalClock()
         var clockError: Int64
@@ -42,7 +45,7 @@ package struct SimulatedEverywhere {
     private struct Call {
         var from: Int, to: Int
         var stamp: Stamp, digest: UInt64
-        /// The call that its receiver answers after this one.
+        /// The pending call that this call's sender answers once this call completes.
         var answers: UInt64?
         var isSecond = false
     }
@@ -62,24 +65,24 @@ package struct SimulatedEverywhere {
     private var queue = EventQueue<Event>()
     private var now: Int64 = 0
     private var peers: [Peer] = []
-    private var places: [PeerID: Int] = [:]  // looked up, never iterated
+    private var places: [PeerID: Int] = [:]  // Never iterated, to keep runs deterministic.
     private var calls: [UInt64: Call] = [:]
     private var lastCall: UInt64 = 0
     private var reloads: [Reload] = []
-    /// Changes of the data source.
+    /// The number of changes to the data source.
     private var version = 0
-    /// When each load began.
-    private var began = [Stamp.zero: 0 as Int64]  // looked up, never iterated
-    /// The load that has ended last, and where.
+    /// The start time of each load.
+    private var began = [Stamp.zero: 0 as Int64]  // Never iterated, to keep runs deterministic.
+    /// The peer and the number of the most recently finished load.
     private var lastLoad = (peer: -1, number: 0 as UInt64)
     private var isQuiet = false
-    /// All are compared after a kill: nothing else happens meanwhile.
+    /// Suppresses other faults while the simulator waits for the instances to converge after a kill.
     private var isWatching = false
     private let quality: LinkQuality
-    /// What went wrong first; nil: nothing.
+    /// The first failed check, or nil if there is none.
     package private(set) var problem: String?
     package private(set) var loads = 0, confirmed = 0, kills = 0, cuts = 0
-    /// Kills when some others had the new value, and some had not.
+    /// The number of kills at which only some of the other instances had received the new value.
     package private(set) var halves = 0
 
     package init(seed: UInt64, mistake: Mistake? = nil) {
@@ -89,7 +92,7 @@ package struct SimulatedEverywhere {
 
     private static let millisecond: Int64 = 1_000_000
 
-    /// Two minutes with faults, then half a minute without, in which the loader fails.
+    /// Runs two minutes with faults, then half a minute without faults in which every load fails.
     package mutating func run() {
         for _ in 0..<(2 + random.below(8)) { join() }
         for index in 1...100 { queue.push(.fault, at: Int64(index) * 1200 * Self.millisecond) }
@@ -122,7 +125,7 @@ package struct SimulatedEverywhere {
         peer.table[id] = 0
         peer.isOld = index > 0 && random.below(8) == 0
         if seed % 4 == 3 { peer.schema = index % 2 }
-        // It finds one that is there, who knows it then.
+        // The new instance contacts a reachable member, and each learns about the other.
         let known = peers.indices.filter { peers[$0].isAlive && !peers[$0].isCut }
         if !known.isEmpty {
             let first = known[random.below(known.count)]
@@ -142,7 +145,7 @@ package struct SimulatedEverywhere {
 
     private func index(of id: PeerID) -> Int? { places[id] }
 
-    /// Tells one member of the list, marks those that have been unreachable for long, and objects to its own death.
+    /// Marks members that have long been unreachable as gone, refutes this peer's own death, and sends the table to a random member.
     private mutating func gossip(_ index: Int) {
         let table = peers[index].table, ids = table.keys.sorted()
         for id in ids where table[id]! % 2 == 0 && id != peers[index].id {
@@ -152,7 +155,7 @@ package struct SimulatedEverywhere {
             }
             let since = peers[index].missedSince[id] ?? now
             peers[index].missedSince[id] = since
-            // Of a killed process the port refuses; a silent one takes longer.
+            // A killed process refuses connections, so it is detected sooner than an unresponsive one.
             if now - since > (peers[other].isAlive ? 6_000 : 600) * Self.millisecond { peers[index].table[id]! += 1 }
         }
         if peers[index].table[peers[index].id]! % 2 == 1 { peers[index].table[peers[index].id]! += 1 }
@@ -168,7 +171,8 @@ package struct SimulatedEverywhere {
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
 
-    /// As the library does, a member does not believe that one is gone which talks to it: whoever was cut off holds all others for dead.
+    /// Merges a received table. Like the library, it ignores the death of a reachable member, because a peer that was partitioned considers
+    /// all others dead.
     private mutating func merge(_ table: [PeerID: Int], _ to: Int) {
         let news = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false) }
         peers[to].table.merge(news) { max($0, $1) }
@@ -212,7 +216,7 @@ package struct SimulatedEverywhere {
         }
     }
 
-    /// While what it has loaded spreads. Soon all have the same, though nobody loads anything.
+    /// Kills an instance while its reloaded value is spreading. The others must soon converge without another load.
     private mutating func kill(_ one: Int) {
         isWatching = true
         defer { isWatching = false }
@@ -244,7 +248,7 @@ package struct SimulatedEverywhere {
         step(index)
     }
 
-    /// Whether a reload has ended: then no instance has anything older, but for those that are cut off.
+    /// Checks that after a completed reload no instance has an older value, unless it was partitioned.
     private mutating func checkReloads() {
         for reload in reloads {
             let machine = peers[reload.peer].machine, isEverywhere = machine.isEverywhere(reload.number)
@@ -252,7 +256,7 @@ package struct SimulatedEverywhere {
             peers[reload.peer].machine.endReload()
             reloads.removeAll { $0.peer == reload.peer && $0.number == reload.number && $0.version == reload.version }
             guard isEverywhere else { continue }
-            // As the library does, but for as long as it takes.
+            // Repeat a superseded reload as the library does, but without a limit.
             if machine.isOvertaken {
                 reloads.append(Reload(peer: reload.peer, number: peers[reload.peer].machine.reload(), version: reload.version))
                 continue
@@ -265,7 +269,7 @@ package struct SimulatedEverywhere {
         }
     }
 
-    // MARK: What the library's shell does
+    // MARK: The library's I/O layer
 
     private func instant(_ index: Int) -> Instant {
         Instant(nanoseconds: now, hlc: peers[index].clock.reading(wallMilliseconds: wall(index)))
@@ -349,7 +353,7 @@ package struct SimulatedEverywhere {
     }
 
     private mutating func show(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
-        // What began last wins, as far as clocks tell.
+        // The load that started last must win, within the clock skew.
         if version < peers[index].version, began[before]! - began[stamp]! > 400 * Self.millisecond { fail("an instance went back") }
         peers[index].version = version
     }

@@ -1,8 +1,8 @@
-/// TCP: packets of streams.
+/// The packet-level model of TCP.
 extension SimulatedNetwork {
     private static let acknowledgeDelay: Int64 = 40_000_000
 
-    // MARK: What processes do
+    // MARK: System calls
 
     func dial(_ stream: SimulatedStream, target host: Int) {
         stream.ends[1].host = host
@@ -10,7 +10,7 @@ extension SimulatedNetwork {
         push(.synAgain(stream, wait: 1_000_000_000), at: time + 1_000_000_000)
     }
 
-    /// Hands bytes to the kernel of this end.
+    /// Writes a payload to the socket at `end`.
     func send(_ payload: StreamPayload, bytes: Int, on stream: SimulatedStream, from end: Int) {
         let here = stream.ends[end].host, there = stream.ends[1 - end].host
         if stream.ends[end].sender.isIdle, quality.isLossless, !isCut(from: here, to: there), !isCut(from: there, to: here) {
@@ -24,7 +24,7 @@ extension SimulatedNetwork {
         pump(stream, end)
     }
 
-    /// A process died or its host restarted: this end answers with resets from now on, and says so once.
+    /// Aborts one end, as when its process dies or its host restarts. The end sends one reset now and answers later packets with resets.
     func abort(_ stream: SimulatedStream, end: Int) {
         guard stream.ends[end].stage != .closed else { return }
         stream.ends[end].stage = .closed
@@ -50,7 +50,7 @@ extension SimulatedNetwork {
         push(.packet(packet, stream, to: end, below: receiver.expected, held: receiver.held), at: arrival(stream, end))
     }
 
-    /// Sends what the window allows and keeps the timer.
+    /// Sends as many segments as the congestion window allows and updates the retransmission timer.
     private func pump(_ stream: SimulatedStream, _ end: Int) {
         while let (number, segment) = stream.ends[end].sender.nextToSend(time) {
             transmit(.data(number: number, segment.payload, bytes: segment.bytes), stream, to: 1 - end)
@@ -63,7 +63,7 @@ extension SimulatedNetwork {
         }
     }
 
-    /// Pure acknowledgements of loss-free links: they cost bytes when no data goes back within 40 ms.
+    /// Accounts for pure acknowledgements on lossless links. One is counted only if no data is sent back within 40 ms.
     private func settleOwed(_ stream: SimulatedStream, _ end: Int, isSending: Bool) {
         if let owed = stream.ends[end].owedAt, time - owed > Self.acknowledgeDelay {
             wireBytes += Int64(Self.headerBytes)
@@ -72,7 +72,7 @@ extension SimulatedNetwork {
         if isSending { stream.ends[end].owedAt = nil } else if stream.ends[end].owedAt == nil { stream.ends[end].owedAt = time }
     }
 
-    // MARK: What comes
+    // MARK: Receiving
 
     func happen(_ occurrence: Occurrence) {
         switch occurrence {
@@ -100,12 +100,12 @@ extension SimulatedNetwork {
         }
     }
 
-    /// No socket: a reset. But a proxy that took the connection for a dead process hangs.
+    /// Answers data for a closed socket with a reset. A proxy that accepted the connection for a dead process does not respond.
     private func refuseData(_ stream: SimulatedStream, _ end: Int) {
         if stream.ends[end].stage != .none { transmit(.reset, stream, to: 1 - end) }
     }
 
-    /// Whether a socket is there that takes data.
+    /// Whether the end has a socket that accepts data.
     private func isOpen(_ stream: SimulatedStream, _ end: Int) -> Bool {
         let stage = stream.ends[end].stage
         return stage == .connected || stage == .established || stage == .dialling
@@ -162,7 +162,7 @@ extension SimulatedNetwork {
         pump(stream, end)
     }
 
-    /// A dial reaches a kernel.
+    /// Handles a SYN at the listening host.
     private func knocked(_ stream: SimulatedStream) {
         let here = stream.ends[1].host, from = stream.ends[0].host
         switch stream.ends[1].stage {

@@ -1,24 +1,26 @@
 internal import PeerCacheTestTools
 
-/// Hosts and what is between them, on virtual time: packets with latency and loss, streams made of packets, messages alone.
+/// Simulates the hosts and links of a ``SimulatedCluster`` on virtual time. It models packets with latency and loss, TCP streams built from
+/// those packets, and datagrams.
 ///
-/// A pure function of its seed and of the calls. The owner takes what happens with ``next(until:)`` and answers with calls.
+/// The seed and the sequence of calls determine its behaviour. The caller pulls events with ``next(until:)`` and reacts by calling other
+/// methods.
 final class SimulatedNetwork {
-    /// What reaches a process.
+    /// An event that is visible to a process.
     enum Happening {
-        /// The dial got through to a kernel: send the hello.
+        /// The TCP connection is established, so the dialer can send its hello.
         case connected(SimulatedStream)
         /// The dial or the handshake was reset.
         case refused(SimulatedStream)
         case delivered(StreamPayload, SimulatedStream, end: Int)
-        /// An open end was reset.
+        /// An open connection was reset.
         case reset(SimulatedStream, end: Int)
         /// Nothing was acknowledged for ``streamTimeout``.
         case expired(SimulatedStream, end: Int)
         case message([UInt8], SimulatedStream, end: Int)
         case timer(Timer)
     }
-    /// The owner's own entries in the queue.
+    /// Events that the cluster simulator schedules for itself.
     enum Timer {
         case wake(process: Int, at: Int64)
         case dialLimit(SimulatedStream)
@@ -26,22 +28,22 @@ final class SimulatedNetwork {
         case resume(process: Int, generation: Int)
         case slow(process: Int)
         case discovered(process: Int)
-        /// An action of the owner, by its number.
+        /// Runs the caller's action with this number.
         case action(Int)
     }
-    /// A computer: what its kernel and a proxy before it do, whatever runs there.
+    /// The behaviour of a host's kernel and of a proxy in front of it, independent of the process that runs there.
     struct Host {
-        /// Nothing comes in or goes out.
+        /// Whether the host drops all inbound and outbound packets.
         var isLost = false
-        /// The process that listens; -1: none, the kernel refuses.
+        /// The listening process, or -1 if there is none and the kernel refuses connections.
         var process = -1
         var refusesInbound = false
         var refusesOutbound = false
         /// Hosts whose dials are refused.
         var refusedHosts: [Int] = []
-        /// A proxy accepts although nobody listens; nothing follows.
+        /// Whether a proxy accepts connections when no process is listening. It never responds on them.
         var acceptsForDead = false
-        /// In milliseconds of the wall clock.
+        /// The offset of the wall clock, in milliseconds.
         var clockOffset: Int64 = 0
     }
     enum Packet {
@@ -53,7 +55,7 @@ final class SimulatedNetwork {
     }
     enum Occurrence {
         case packet(Packet, SimulatedStream, to: Int, below: Int, held: [Int])
-        /// On a loss-free link without anything under way: no numbers, no acknowledgement.
+        /// A shortcut for an idle stream on a lossless link, which needs no sequence numbers or acknowledgement.
         case direct(StreamPayload, SimulatedStream, to: Int)
         case message([UInt8], SimulatedStream, to: Int)
         case senderTimer(SimulatedStream, end: Int, at: Int64)
@@ -62,20 +64,20 @@ final class SimulatedNetwork {
         case timer(Timer)
     }
 
-    /// Bytes per packet for IP, TCP with timestamps; and for a TLS record with its length prefix.
+    /// The overhead of IP and TCP headers with timestamps per packet, and of a TLS record with its length prefix, in bytes.
     static let headerBytes = 52, recordBytes = 26
-    /// Bytes of IP and UDP headers, as the figures of other libraries count them for each message.
+    /// The size of the IP and UDP headers, which other libraries' figures include for each message.
     static let messageOverhead = 28
 
     private(set) var time: Int64 = 0
     var random: SeededRandom
     var quality = LinkQuality()
     var hosts: [Host] = []
-    /// Directed pairs that lose everything: from << 32 | to. Looked up, never iterated.
+    /// The directed links that drop all packets, encoded as `from << 32 | to`. The set is never iterated, to keep runs deterministic.
     var cuts: Set<UInt64> = []
-    /// Sides of a partition by host; hosts of different sides do not hear each other.
+    /// Each host's side of a partition. Hosts on different sides cannot reach each other.
     var sides: [Int] = []
-    /// Time without acknowledgement after which a stream ends.
+    /// A stream is closed after this long without an acknowledgement.
     var streamTimeout: Int64 = 30_000_000_000
     var wireBytes: Int64 = 0
     private(set) var packets = 0
@@ -83,14 +85,14 @@ final class SimulatedNetwork {
     private var burstEnds: [UInt64: Int64] = [:]
     private var queue = EventQueue<Occurrence>()
     private var streamCount = 0
-    /// Happenings of the present occurrence that the owner has not taken yet, first one last.
+    /// The events from the current queue entry that the caller has not consumed yet, in reverse order.
     private var pending: [Happening] = []
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
     // MARK: Time
 
-    /// The next thing that reaches a process, at most at `end`; nil: none, and the time is `end`.
+    /// Returns the next event up to the time `end`. If there is none, it advances the clock to `end` and returns nil.
     func next(until end: Int64) -> Happening? {
         while true {
             if let happening = pending.popLast() { return happening }
@@ -111,7 +113,7 @@ final class SimulatedNetwork {
 
     func report(_ happening: Happening) { pending.append(happening) }
 
-    // MARK: Paths
+    // MARK: Links
 
     func isCut(from: Int, to: Int) -> Bool {
         if from < 0 || to < 0 || hosts[from].isLost || hosts[to].isLost { return true }
@@ -121,7 +123,7 @@ final class SimulatedNetwork {
 
     static func pair(_ from: Int, _ to: Int) -> UInt64 { UInt64(from) << 32 | UInt64(to) }
 
-    /// Whether the packet that is sent now gets lost.
+    /// Decides whether a packet that is sent now is lost.
     func loses(from: Int, to: Int) -> Bool {
         if isCut(from: from, to: to) || random.happens(perMillion: quality.lossPerMillion) { return true }
         guard quality.burstsPerMillion > 0 else { return false }
@@ -132,9 +134,9 @@ final class SimulatedNetwork {
         return true
     }
 
-    // MARK: Messages alone
+    // MARK: Datagrams
 
-    /// Sends a frame outside the stream's order; it may be lost, overtaken or doubled.
+    /// Sends a frame as a datagram, which may be lost, reordered or duplicated.
     func sendMessage(_ frame: [UInt8], _ stream: SimulatedStream, to end: Int) {
         wireBytes += Int64(frame.count + Self.messageOverhead)
         let from = stream.ends[1 - end].host, to = stream.ends[end].host

@@ -1,9 +1,9 @@
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
-/// A process: one machine and what its shell would hold.
+/// One process of a ``SimulatedCluster``: a `GossipMachine` and the state that its I/O layer would keep.
 final class SimulatedPeer {
-    /// What waits for a process that is paused or slow.
+    /// An input that is queued while the process is paused or slow.
     enum Held {
         case connected(SimulatedStream)
         case delivered(StreamPayload, SimulatedStream, end: Int)
@@ -21,25 +21,25 @@ final class SimulatedPeer {
     var hasLeft = false
     var isPaused = false
     var pauseGeneration = 0
-    /// While slow: the most that an input takes, and when the last one is done.
+    /// The maximum time that a slow process takes per input. `busyUntil` is when it finishes the last queued input.
     var slowness: Int64 = 0
     var busyUntil: Int64 = 0
     var held: [Held] = []
     var clock = HybridLogicalClock()
     var accepted: UInt64 = 0
-    /// When the machine wants its tick, and the earliest entry for it in the queue.
+    /// The time of the machine's next requested tick. `wakesAt` is the earliest wake-up already in the event queue.
     var deadline: Int64?
     var wakesAt: Int64?
-    /// Established ends by connection; looked up. For walks: ``openConnections``.
+    /// The established connections. Iterate over ``openConnections`` instead, which has a deterministic order.
     var connections: [ConnectionID: (stream: SimulatedStream, end: Int)] = [:]
-    /// Own dials that have not ended.
+    /// The outbound connection attempts in progress.
     var dials: [ConnectionID: SimulatedStream] = [:]
-    /// Accepted streams before their handshake is done.
+    /// The accepted streams whose handshake has not completed.
     var handshakes: [Int: SimulatedStream] = [:]
     /// Connections to each peer, oldest first.
     var byPeer: [PeerID: [ConnectionID]] = [:]
     var version: UInt64 = 0
-    /// What the table was when it was last looked at, for the invariants.
+    /// The member table as of the last invariant check.
     var known: [KnownMember] = []
     var inputsNow = 0
     var lastInputAt: Int64 = -1
@@ -52,7 +52,7 @@ final class SimulatedPeer {
         self.isStranger = isStranger
     }
 
-    /// In order of their ids.
+    /// The IDs of the established connections in ascending order.
     var openConnections: [ConnectionID] { connections.keys.sorted() }
 
     func forget(_ connection: ConnectionID, of peer: PeerID?) {
@@ -63,7 +63,7 @@ final class SimulatedPeer {
     }
 }
 
-/// A table entry as the invariants remember it.
+/// The fields of a member table entry that the invariant checks compare.
 struct KnownMember {
     var id: PeerID
     var incarnation: UInt32

@@ -1,30 +1,30 @@
 internal import PeerCacheProtocol
 
-/// What must be true in the end.
+/// The checks at the end of a run.
 extension SimulatedQuorum {
     mutating func checkEnd() {
         checkHistories()
         let silent = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.silentCount }
         if silent == 0 || problem != nil { return }
         figures.silent += 1
-        // Lists of few members bear fewer losses.
+        // Smaller voter lists tolerate fewer crashes.
         let bearable = tables.map { table in
             let n = min(scenario.scheme.copies, table.members.count)
             return n - scenario.scheme.sealQuorum(of: n)
         }
-        // Nor does anybody speak for a list who never knew anything.
+        // A slot may also stay unavailable because a peer that has never voted cannot vouch for a voter list.
         let everybodyVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
         if crashed <= bearable.min() ?? 0, everybodyVoted, scenario.mutant == nil { problem = "\(silent) slots stay silent" }
     }
 
-    /// One register that may forget explains what was read.
+    /// Checks that the history of each key is linearizable.
     mutating func checkHistories() {
         for key in keys.indices {
             var history = RegisterHistory()
             for operation in operations where operation.key == key && operation.caller >= 0 {
                 switch operation.work {
                 case .write(let value):
-                    guard operation.stamp != nil else { continue }  // nothing happened
+                    guard operation.stamp != nil else { continue }  // The write had no effect.
                     history.events.append(.init(.write(value), start: operation.started, end: operation.ended ?? .max))
                 case .read:
                     if let hit = operation.hit, let ended = operation.ended {

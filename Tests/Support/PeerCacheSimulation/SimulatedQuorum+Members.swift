@@ -1,12 +1,12 @@
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// Who is there, and who knows of it.
+/// Membership changes and how they reach the peers.
 extension SimulatedQuorum {
-    /// A new table, known to its members one after another.
+    /// Creates a member table and delivers it to each member after a random delay.
     mutating func publish(_ members: [Int], spread: Int) {
         let version = addTable(members)
-        // Now and then one hears of it long after the others, and perhaps of the next one first.
+        // Occasionally one member receives the table much later than the others, possibly after the next table.
         let late = Int.random(in: 0..<4, using: &random) == 0 ? members.randomElement(using: &random) : nil
         for peer in members {
             let spread = Int64(peer == late && !isHealed ? 5 * spread : spread) * 1_000_000
@@ -14,7 +14,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// - Returns: its version.
+    /// Adds a member table and returns its version.
     mutating func addTable(_ members: [Int]) -> Int {
         tables.append(Table(digest: UInt64(tables.count) + 1, members: members.sorted()))
         trace?("\(now / 1_000) table \(tables.count - 1): \(members)")
@@ -39,7 +39,7 @@ extension SimulatedQuorum {
         guard let table = tables.last, let victim = alive.randomElement(using: &random) else { return }
         let choice = Int.random(in: 0..<8, using: &random)
         if scenario.crashes, choice < 5 || !scenario.splits {
-            // A process dies; its successor joins at once or later, or nobody does.
+            // Crash a process, and usually let a replacement join.
             crash(victim)
             guard peers.count < PlacementCache.idsMax, choice > 0 else {
                 return publish(table.members.filter { $0 != victim && peers[$0].isAlive }, spread: 20)
@@ -48,7 +48,7 @@ extension SimulatedQuorum {
             side[next] = side[victim]
             publish(table.members.filter { peers[$0].isAlive } + [next], spread: 20)
         } else if scenario.splits, choice < 3, alive.count > 2 {
-            // In two: each side soon has a table of its own.
+            // Partition the network. Each side soon gets its own member table.
             figures.splits += 1
             for index in alive { side[index] = Int.random(in: 0..<2, using: &random) }
             for part in 0..<2 {
@@ -59,11 +59,11 @@ extension SimulatedQuorum {
             for index in alive { side[index] = 0 }
             publish(alive, spread: 20)
         } else if scenario.splits, choice < 6, alive.count > scenario.scheme.copies {
-            // Some hold others for dead that hear everything and know nothing of it.
+            // Some peers declare others dead, which remain reachable and are unaware of it.
             let some = alive.shuffled(using: &random).prefix(Int.random(in: scenario.scheme.copies...alive.count, using: &random))
             publish(Array(some), spread: 20)
         } else if scenario.splits {
-            // Held for dead, and back.
+            // Declare a peer dead and let it rejoin.
             let others = alive.filter { $0 != victim && side[$0] == side[victim] }
             if !others.isEmpty { publish(others, spread: 15) }
             publish(alive.filter { side[$0] == side[victim] }, spread: 40)
@@ -84,7 +84,7 @@ extension SimulatedQuorum {
         publish(peers.indices.filter { peers[$0].isAlive }, spread: 5)
     }
 
-    /// Nothing is under way.
+    /// Whether all operations have ended and every live peer votes on all of its slots.
     var isQuiet: Bool {
         operations.allSatisfy { $0.ended != nil || $0.isVoid || $0.caller < 0 || !peers[$0.caller].isAlive }
             && peers.allSatisfy { !$0.isAlive || $0.machine.silentCount == 0 }

@@ -2,9 +2,9 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// The network.
+/// The simulated network between callers and voters.
 extension SimulatedQuorum {
-    /// Lost, repeated and overtaken, as the scenario says.
+    /// Sends a message, which may be lost, duplicated or reordered as the scenario specifies.
     mutating func send(_ from: Int, _ to: Int, _ message: Message) {
         if isScripted { return held.append(.init(from: from, to: to, message: message)) }
         if to == from { return schedule(.deliver(from: from, to: to, message), at: now + 1_000) }
@@ -12,7 +12,7 @@ extension SimulatedQuorum {
         let copies = !isHealed && Int.random(in: 0..<1_000, using: &random) < scenario.duplicated ? 2 : 1
         if isLost || side[from] != side[to] || !peers[to].isAlive { return unheard(from, to, message) }
         for _ in 0..<copies {
-            // Most are quick, and some come when the others are long done.
+            // Most messages are fast, but some arrive long after their operation has finished.
             let isSlow = !isHealed && Int.random(in: 0..<1_000, using: &random) < scenario.slow
             let delayMax = Int64(isSlow ? scenario.delayMax : 2) * 1_000_000
             schedule(.deliver(from: from, to: to, message), at: now + Int64.random(in: 100_000..<delayMax, using: &random))
@@ -49,7 +49,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// One of two that disagree has an older table: the other brings it up.
+    /// Syncs two peers whose placements differ, by sending the newer member table to the peer that is behind.
     mutating func synchronize(_ one: Int, _ other: Int) {
         let version = max(peers[one].version, peers[other].version)
         guard version >= 0, side[one] == side[other] else { return }

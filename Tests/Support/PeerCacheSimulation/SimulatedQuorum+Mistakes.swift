@@ -2,13 +2,14 @@ import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// Mistakes that a voter machine could make. The machine is the library's own: what it tells, takes in and remembers is changed from outside.
+/// Injects bugs into the voters. They run the library's unmodified `VoterMachine`, so the simulator tampers with its inputs, outputs and
+/// state.
 extension SimulatedQuorum {
-    /// The scheme by which a peer's machine counts.
+    /// The quorum scheme that the voter machines are configured with.
     var machineScheme: QuorumScheme {
         var scheme = scenario.scheme
         guard scenario.mutant == .sealQuorumIsMajority else { return scheme }
-        // It never asks fewer of those that vote already than the right scheme does: that would be another mistake.
+        // Never lower a quorum below the correct scheme's, because that would be a different bug.
         let majority = scheme.copies / 2 + 1
         (scheme.readFrom, scheme.ackedBy) = (max(scheme.readFrom, majority), max(scheme.ackedBy, majority))
         return scheme
@@ -23,7 +24,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// Whether enough voters of the new list have the same placement. Then this peer takes in what they hold.
+    /// Whether enough voters of the new list have the same placement. If so, this peer also merges their entries.
     private mutating func isPlacementAgreed(_ index: Int, _ slot: Slot) -> Bool {
         let placement = peers[index].machine.placement
         let others = placement.peers(of: slot, copies: scenario.scheme.copies).compactMap { id in
@@ -39,7 +40,7 @@ extension SimulatedQuorum {
         return true
     }
 
-    /// Whether a peer takes in a page of another one, or only believes that it did.
+    /// Whether a peer really merges a transfer batch from `other`. If not, its machine is still told that it did.
     mutating func takesIn(_ index: Int, from other: Int) -> Bool {
         switch scenario.mutant {
         case .votesAtOnce: return false
@@ -51,14 +52,14 @@ extension SimulatedQuorum {
         }
     }
 
-    /// What a peer answers to a seal.
+    /// Returns a peer's response to a seal.
     mutating func answer(_ index: Int, _ seal: Seal) -> SealAnswer? {
         guard scenario.mutant == .openListsKept else { return peers[index].machine.answer(seal) }
-        var machine = peers[index].machine  // it forgets that it was asked
+        var machine = peers[index].machine  // Answer from a copy, so that the seal is not recorded.
         return machine.answer(seal)
     }
 
-    /// Before a machine takes another placement: if it did not vote under the last one, it remembers that it did.
+    /// Makes a machine record a vote that it never cast under its current placement. Called before the placement changes.
     mutating func claimVote(_ index: Int) {
         guard scenario.mutant == .nonVotersSpeak, let slot = keys.first?.id.slot else { return }
         let machine = peers[index].machine
@@ -73,7 +74,7 @@ extension SimulatedQuorum {
         peers[index].machine.lists[slot.index] = OpenLists(known.lists.filter { $0.voters != voters } + [list])
     }
 
-    /// After each input of a machine.
+    /// Erases the voter lists of a released slot. Called after each machine input.
     mutating func forgetSuccessors(_ index: Int) {
         guard scenario.mutant == .forgetsSuccessors, let slot = keys.first?.id.slot, !peers[index].machine.held.contains(slot) else {
             return

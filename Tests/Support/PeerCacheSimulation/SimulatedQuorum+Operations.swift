@@ -3,11 +3,11 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Callers: what the library's strict caches do, driven by the same reads and writes.
+/// Simulates the callers of a strict cache, using the library's `QuorumRead` and `QuorumWrite`.
 extension SimulatedQuorum {
     enum Work: Sendable {
         case write(Int?), read
-        /// A miss at the owner, with a loader.
+        /// A read that runs a loader if it misses.
         case load
     }
 
@@ -15,7 +15,7 @@ extension SimulatedQuorum {
         case idle
         case reading(QuorumRead)
         case writing(QuorumWrite)
-        /// Telling the lease to enough voters.
+        /// The caller is announcing its lease to a quorum of voters.
         case leasing(QuorumWrite, lease: Stamp)
         case loading(lease: Stamp, placement: UInt64)
     }
@@ -29,15 +29,15 @@ extension SimulatedQuorum {
         var attempt = 0
         var placement: UInt64 = 0
         var voters: [Int] = []
-        /// Minted once.
+        /// The stamp of the write. It is generated once and reused by retries.
         var stamp: Stamp?
         var content = Content()
-        var values: [Int: Int] = [:]  // by voter
-        /// When and how it ended; nil: not known.
+        var values: [Int: Int] = [:]  // Keyed by voter.
+        /// The completion time. It is nil if the operation has not completed, and `.max` if the outcome of a write is unknown.
         var ended: Int64?
         var hit: Int?
         var isVoid = false
-        /// Version that had been written for sure when it began.
+        /// For a read, the latest version that was acknowledged when it started. For a write, the version that it writes.
         var floor = 0
     }
 
@@ -60,7 +60,8 @@ extension SimulatedQuorum {
         guard let caller = alive.randomElement(using: &random) else { return }
         let key = operations[id].key
         if case .write(let value) = operations[id].work {
-            if scenario.loads, isBeingWritten[key] { return operations[id].isVoid = true }  // one writer at a time: rows have an order
+            // Allow only one writer per key at a time, so that the row versions are ordered.
+            if scenario.loads, isBeingWritten[key] { return operations[id].isVoid = true }
             operations[id].work = .write(value == nil ? nil : (rows[key] + 1) * 64)
         }
         if Int.random(in: 0..<1_000, using: &random) < scenario.evictions { evict() }
@@ -111,7 +112,7 @@ extension SimulatedQuorum {
         guard operations[id].ended == nil, !operations[id].isVoid else { return }
         if isLast { return giveUp(id) }
         guard operations[id].attempt == attempt, peers[operations[id].caller].isAlive else { return }
-        // Somebody takes long: all are asked; and after as long again, all over.
+        // A voter is slow, so query all of them. If that does not help either, restart the operation.
         hurry(id)
         schedule(.again(id, attempt: attempt), at: now + 15_000_000)
     }
@@ -190,7 +191,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// False: wait for answers.
+    /// Performs one step of a read. Returns false if the read has ended or must wait for responses.
     private mutating func reads(_ id: OperationID, _ step: QuorumRead.Step) -> Bool {
         switch step {
         case .ask(let voters): ask(id, voters)
@@ -238,7 +239,8 @@ extension SimulatedQuorum {
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
     }
 
-    /// Every message of the caller carries its clock: who has answered mints above the lease.
+    /// Performs one step of taking a lease. Every request carries the caller's clock, so a voter that has responded only generates stamps
+    /// above the lease.
     private mutating func leases(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
         case .ask(let voters): ask(id, voters)
@@ -305,7 +307,8 @@ extension SimulatedQuorum {
             }
             return false
         case .noQuorum:
-            if case .load = operations[id].work { return false }  // only under the placement of its lease
+            // A loaded value may only be stored under the placement of its lease, so do not retry.
+            if case .load = operations[id].work { return false }
             schedule(.again(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false
         case .forgotten:
@@ -327,9 +330,9 @@ extension SimulatedQuorum {
         }
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
-    /// Answers count for the attempt that asked, and only while its placement is this peer's.
+    /// Whether a response belongs to the operation's current attempt and the caller's placement has not changed since.
     private func isCurrent(_ attempt: Attempt) -> Bool {
         let operation = operations[attempt.operation]
         guard operation.ended == nil, !operation.isVoid, peers[operation.caller].isAlive else { return false }

@@ -3,9 +3,9 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Anti-entropy between voters. Here they need not differ, and what they send each other arrives however late.
+/// Anti-entropy between voters. The simulator also repairs voters that do not differ, and its repair messages may arrive arbitrarily late.
 extension SimulatedQuorum {
-    /// One of two voters fetches a bucket from the other, as after a second look at digests that differ.
+    /// Makes a random voter fetch a bucket from another one, as it would after their digests differed twice.
     mutating func repair() {
         guard let key = keys.indices.randomElement(using: &random) else { return }
         let bucket = keys[key].id.bucket

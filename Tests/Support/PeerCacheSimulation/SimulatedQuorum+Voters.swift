@@ -3,7 +3,7 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// The machines, and what voters answer.
+/// Drives each peer's `VoterMachine` and handles the requests that voters receive.
 extension SimulatedQuorum {
     mutating func step(_ index: Int, _ input: VoterMachine.Input) {
         var effects: [VoterMachine.Effect] = []
@@ -36,7 +36,7 @@ extension SimulatedQuorum {
         }
     }
 
-    // The placement travels beside the message; here behind it.
+    // The library sends the placement digest in a separate field. The simulator appends it to the message.
     private func number(_ value: UInt64) -> [UInt8] { (0..<8).map { UInt8(truncatingIfNeeded: value >> (8 * $0)) } }
 
     mutating func answer(_ index: Int, _ bytes: [UInt8], from: Int) -> [UInt8]? {
@@ -88,7 +88,7 @@ extension SimulatedQuorum {
 
     // MARK: Reads and writes
 
-    /// Whether this peer takes part in what is asked under a placement.
+    /// Whether this peer has the request's placement and votes on the key's slot.
     private mutating func takesPart(_ index: Int, _ attempt: Attempt) -> Bool {
         guard peers[index].machine.placement.digest == attempt.placement else {
             figures.wrongPlacement += 1
@@ -106,7 +106,7 @@ extension SimulatedQuorum {
         keys[key].bytes.withUnsafeBytes { peers[index].store.guardStamp(keys[key].id, $0.bytes) }
     }
 
-    /// What a peer knows of a key, with its value; nil when it takes no part.
+    /// Responds with the peer's latest known stamp and optionally the value, or with nil if the peer abstains.
     mutating func ask(_ index: Int, _ attempt: Attempt, wantsValue: Bool) {
         guard takesPart(index, attempt) else { return send(index, attempt.caller, .told(attempt, nil, value: nil)) }
         let (answer, value) = known(index, key: attempt.key, wantsValue: wantsValue)
@@ -122,7 +122,7 @@ extension SimulatedQuorum {
             _ = peers[index].store.visit(keys[key].id, bytes.bytes, now: tick(index)) { _, value in
                 found = value.withUnsafeBytes { Int($0.loadUnaligned(as: Int64.self)) }
             }
-            // What is over by its ttl counts as dropped.
+            // An expired entry counts as evicted.
             guard info.isTombstone || found != nil else { return }
             (answer.isHeld, answer.isTombstone, answer.hasValue) = (true, info.isTombstone, wantsValue && !info.isTombstone)
         }
@@ -143,7 +143,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// - Parameter isRefused: there is no room for the content.
+    /// - Parameter isRefused: Simulates a store that has no room for the content.
     mutating func store(_ index: Int, key: Int, _ stamp: Stamp, _ content: Content, isRefused: Bool) -> WriteResult {
         if let known = contents[stamp], known != content { problem = "stamp \(stamp) of two contents" }
         contents[stamp] = content
@@ -162,7 +162,7 @@ extension SimulatedQuorum {
         }
     }
 
-    /// While a peer holds a slot, what it knows never gets older.
+    /// Checks that a key's latest known stamp never decreases while the peer holds its slot.
     mutating func check(_ index: Int, _ key: Int) {
         let stamp = guardStamp(index, key)
         if let before = peers[index].guards[key], before > stamp {

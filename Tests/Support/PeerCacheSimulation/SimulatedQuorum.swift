@@ -3,8 +3,10 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Peers with real stores, voter machines, quorum reads and writes and the wire codec on virtual time: a short history of a strict cache
-/// under loss, duplicates, crashes, splits and evictions. At its end all that was read must be explained, and nobody silent without a reason. A pure function of its scenario.
+/// Simulates a short history of a strict cache on virtual time, with message loss, duplicates, crashes, partitions and evictions.
+///
+/// The peers use the library's stores, voter machines, quorum reads and writes, and wire codec. At the end, all reads must be linearizable,
+/// and no peer may abstain from voting without a reason. The scenario determines the whole run.
 package struct SimulatedQuorum {
     struct Peer {
         var id: PeerID
@@ -12,21 +14,22 @@ package struct SimulatedQuorum {
         var store: ByteStore
         var cache: CacheIndex
         var clock = HybridLogicalClock()
-        /// Milliseconds that its wall clock is ahead.
+        /// How far the peer's wall clock is ahead, in milliseconds.
         var offset: UInt64
         var version = -1
         var isAlive = true
         var hasVoted = false
-        /// The next write finds no room.
+        /// Whether the next write fails for lack of room.
         var refuses = false
-        /// With a mistake: the placement under which it took in what others hold, and the only peer that it takes pages from.
+        /// The placement under which a mutant merged the other voters' entries. `source` is the only peer that a mutant accepts transfer
+        /// batches from.
         var mergedUnder: UInt64?
         var source: Int?
-        /// Highest guard seen while it held the slot, by key.
+        /// For each key, the highest latest known stamp that was observed while the peer held the slot.
         var guards: [Stamp?]
     }
 
-    /// A member table, for those that get it.
+    /// One version of the member table.
     struct Table {
         var digest: UInt64
         var members: [Int]
@@ -61,25 +64,25 @@ package struct SimulatedQuorum {
 
     typealias OperationID = Int
 
-    /// One try of an operation; answers to another one do not count.
+    /// Identifies one attempt of an operation, so that responses to other attempts can be ignored.
     struct Attempt: Hashable {
         var operation: OperationID
         var caller: Int
         var key: Int
         var number: Int
-        /// Position in the list.
+        /// The voter's position in the voter list.
         var voter: Int
         var placement: UInt64
     }
 
-    /// What is written.
+    /// The payload of a write.
     struct Content: Hashable {
-        /// Nil: a tombstone.
+        /// The value, or nil for a tombstone.
         var value: Int?
         var ttlMilliseconds: Int?
     }
 
-    /// A message that a test keeps back.
+    /// A message that stays in flight until a scripted test delivers or drops it.
     struct Held {
         var from: Int
         var to: Int
@@ -88,31 +91,31 @@ package struct SimulatedQuorum {
 
     package let scenario: QuorumScenario
     let secret: HashSecret
-    /// The slot and the bytes of each key.
+    /// The ID and the bytes of each key.
     let keys: [(id: KeyID, bytes: [UInt8])]
     var random: SeededRandom
     var queue = EventQueue<Event>()
     var now: Int64 = 0
     var peers: [Peer] = []
     var tables: [Table] = []
-    /// Peers of two sides hear nothing of each other.
+    /// Each peer's side of a partition. Peers on different sides cannot reach each other.
     var side: [Int] = []
     var isHealed = false
     var operations: [Operation] = []
-    var contents: [Stamp: Content] = [:]  // looked up, never iterated
+    var contents: [Stamp: Content] = [:]  // Never iterated, to keep runs deterministic.
     var rows: [Int]
-    /// The highest row version whose write or removal was confirmed.
+    /// For each key, the highest row version whose write or removal was acknowledged.
     var confirmed: [Int]
     var isBeingWritten: [Bool]
     var crashed = 0
-    /// A test delivers the messages, and there are no timers.
+    /// Whether a test delivers the messages itself, in which case no timers run.
     let isScripted: Bool
     var held: [Held] = []
     package internal(set) var figures = QuorumFigures()
-    /// The first thing that went wrong.
+    /// The first failed check, or nil if there is none.
     package internal(set) var problem: String?
     package var trace: ((String) -> Void)?
-    /// Of all that happened: equal for equal scenarios, in every process.
+    /// A hash of the whole run. Equal scenarios give equal hashes in every process.
     package private(set) var hash: UInt64 = 0xCBF2_9CE4_8422_2325
     let placements: PlacementCache
 
@@ -125,10 +128,10 @@ package struct SimulatedQuorum {
         secret = placements.secret
         random = SeededRandom(seed: scenario.seed)
         var keys: [(id: KeyID, bytes: [UInt8])] = []
-        // One of the first slots: so a peer's tables are small.
+        // Use one of the first slots to keep each peer's per-slot tables small.
         let (slot, bucket) = (UInt8.random(in: 0..<64, using: &random), UInt8.random(in: 0..<8, using: &random))
         for number in 0..<scenario.keys {
-            // Of one slot, and every second time of one bucket: then they share a floor.
+            // All keys are in one slot. In half of the scenarios they also share a bucket, and thus an eviction watermark.
             let bytes = [slot, scenario.sharesBucket ? bucket : bucket ^ UInt8(number & 7), UInt8(number)]
             keys.append((KeyID(hash: bytes.withUnsafeBytes { Self.hash($0, secret: placements.secret) }, cache: CacheIndex(0)), bytes))
         }
@@ -140,7 +143,7 @@ package struct SimulatedQuorum {
         if !isScripted { plan() }
     }
 
-    /// The first two bytes of a key name its slot and bucket.
+    /// Hashes a key so that its first two bytes select its slot and its bucket.
     static func hash(_ key: UnsafeRawBufferPointer, secret: HashSecret) -> UInt64 {
         let (slot, bucket) = key.count > 1 ? (UInt64(key[0]), UInt64(key[1])) : (0, 0)
         return slot << 50 | (bucket & 7) << 47 | secret.hash(key) >> 17
@@ -164,7 +167,7 @@ package struct SimulatedQuorum {
 
     mutating func schedule(_ event: Event, at time: Int64) { if !isScripted { queue.push(event, at: time) } }
 
-    /// Runs to the end and checks what came of it.
+    /// Runs the scenario to the end and checks the results.
     package mutating func run() throws {
         while problem == nil, let (time, event) = queue.pop() {
             now = time
@@ -201,10 +204,10 @@ package struct SimulatedQuorum {
         }
     }
 
-    /// FNV-1a, a word at a time.
+    /// Mixes a word into ``hash`` with FNV-1a.
     mutating func mix(_ word: UInt64) { hash = (hash ^ word) &* 0x100_0000_01B3 }
 
-    /// - Returns: its position.
+    /// Adds a peer and returns its index.
     @discardableResult mutating func addPeer() throws -> Int {
         let index = peers.count
         let id = placements.id(index)

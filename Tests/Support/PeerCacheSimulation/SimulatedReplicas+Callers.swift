@@ -1,9 +1,9 @@
 internal import PeerCacheProtocol
 
-/// Callers: the library's ``CallerOperation`` decides whom they ask, how long they wait, and when they give up.
+/// Simulates callers. The library's ``CallerOperation`` decides which peer they contact, how long they wait, and when they give up.
 extension SimulatedReplicas {
     private static let patience: Int64 = 2_000_000_000
-    /// How often a caller that waits looks whether it has to go on waiting.
+    /// How often a waiting caller checks whether it can continue, in nanoseconds.
     private static let looksEvery: Int64 = 5_000_000
 
     mutating func begin(_ id: OperationID) {
@@ -50,7 +50,7 @@ extension SimulatedReplicas {
             } else {
                 send(caller, index, .write(id, key: operation.key, row: operation.row, seen: nil))
             }
-        // What copies answer for a silent owner may be older than what was confirmed.
+        // Replicas may return stale values on behalf of an unresponsive owner, so the simulator does not read from them.
         case .askCopies: goOn(id, after: .heldNowhere(isReached: true))
         case .wait(_, let nanoseconds): queue.push(.look(id), at: now + min(nanoseconds, Self.looksEvery))
         case .load where operation.use == .read: end(id)
@@ -64,7 +64,7 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Whether what a caller waits for has come.
+    /// Resumes a waiting caller if the awaited peer is reachable, the placement has changed, or the wait has timed out.
     mutating func look(_ id: OperationID) {
         guard let operation = operations[id] else { return }
         if let end = standsStill(operation.caller) { return queue.push(.look(id), at: end) }
@@ -75,7 +75,7 @@ extension SimulatedReplicas {
         goOn(id, after: .waited(hasCome: hasCome))
     }
 
-    /// A request or its answer was lost.
+    /// Handles the loss of a request or its response.
     mutating func unanswered(_ id: OperationID) {
         guard let operation = operations[id] else { return }
         goOn(id, after: .unanswered(.closed, mayHaveWritten: operation.use == .increment ? operation.isWriting : !operation.isRead))

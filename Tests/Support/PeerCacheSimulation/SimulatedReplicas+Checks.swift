@@ -2,10 +2,10 @@ import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// What has to hold in the end, and when somebody crashes.
+/// The invariants that are checked after a crash and at the end of a run.
 extension SimulatedReplicas {
-    /// Nothing is under way: all holders have what was confirmed. What one lacks is mended later, by comparing; if the others leave first, it
-    /// is lost.
+    /// Checks that every replica in a settled cluster has all acknowledged writes. Anti-entropy would repair a missing write later, but the
+    /// write would be lost if the other replicas left first.
     mutating func checkCopies() {
         guard scenario.keepsAll, let table, problem == nil else { return }
         figures.checks += 1
@@ -21,11 +21,14 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Nanoseconds after which a copy has come, or is known to be missed.
+    /// The time in nanoseconds after which a replicated write has either arrived or been reported as missed.
     private static let copiesTake: Int64 = 10_000_000
 
-    /// What this peer took with it, as no other holder lives, is lost: the newest that the living know is to be kept. What had all its copies
-    /// outlives one crash; while slots move, former copies may be gone before there are others.
+    /// Lowers the expectations after a crash. Writes that only the victim had are lost, so the newest write known to a live peer is the one
+    /// that must be kept.
+    ///
+    /// A fully replicated write must survive one crash. While slots are moving, however, old replicas may be released before new ones
+    /// exist.
     mutating func forgetLost(with victim: Int) {
         let isSettled = table.map { self.isSettled($0) } ?? false
         for key in promised.indices where promised[key] > .zero {
@@ -44,7 +47,7 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Every slot has its copies, for each cache.
+    /// Whether every slot is available on as many peers as each cache requires.
     private func isHeldByAll(_ table: Table) -> Bool {
         let indices = table.placement.members.map { member in peers.firstIndex { $0.id == member.id } ?? 0 }
         return Slot.all.allSatisfy { slot in
@@ -55,7 +58,7 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Everybody agrees, nothing is left to do, nothing stale is held.
+    /// Checks that the replicas agree, that no replication work is pending, and that no stale value remains.
     mutating func checkEnd() {
         guard let table else { return }
         for index in table.present where peers[index].isAlive {

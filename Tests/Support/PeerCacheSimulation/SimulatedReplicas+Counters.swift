@@ -9,7 +9,7 @@ extension SimulatedReplicas {
     struct Count {
         enum Logout { case unknown, acknowledged }
 
-        /// The acknowledged increments, and those whose outcome is unknown.
+        /// The number of acknowledged increments, and the number of increments whose outcome is unknown.
         var sure = 0, unsure = 0
         var logout: Logout?
         var changedAt: Int64 = 0
@@ -26,7 +26,7 @@ extension SimulatedReplicas {
             peers[index].isAlive && peers[index].version >= 0 && standsStill(index) == nil && (scenario.sessions > 0 || !isApart(index))
         }
         guard let caller = callers.randomElement(using: &random) else { return }
-        // Sometimes two at once, so that one overtakes the other.
+        // Sometimes start two operations at once, so that they conflict.
         for _ in 0..<Int.random(in: 1...2, using: &random) {
             let number = Int.random(in: counts.indices, using: &random)
             guard let use = chooseUse(of: number, by: caller) else { continue }
@@ -40,14 +40,14 @@ extension SimulatedReplicas {
 
     private mutating func chooseUse(of number: Int, by caller: Int) -> SessionUse? {
         let count = counts[number]
-        // A key that the cluster does not have would carry over from another group.
+        // Do not create a key in a separate group, because a key that the cluster lacks would survive the merge.
         if count.sure == 0 { return isApart(caller) ? nil : .increment }
         if number < scenario.counters { return .increment }
         // The peers' clocks differ, so a logout in another group must come well after the login.
         if isApart(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
             return .logout
         }
-        // If the other values are reloadable, even idle sessions must stay.
+        // If the other cache's values are reloadable, even idle sessions must survive, so leave half of the sessions idle.
         return count.logout != nil || scenario.hasLoaders && number.isMultiple(of: 2) ? nil : .read
     }
 
@@ -85,7 +85,7 @@ extension SimulatedReplicas {
         send(index, caller, .looked(id, row: read(index, key), guardStamp(index, key), isApart: hasFoundedOwnGroup(index)))
     }
 
-    // MARK: In the end
+    // MARK: Final checks
 
     mutating func checkCounts() {
         guard countsAll, problem == nil, let any = table?.placed.first else { return }

@@ -3,10 +3,11 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Writes that several holders confirm, crashes of their owners, and the callers' journals: the library's `CallerJournal` and `CopyProgress`, driven
-/// as its `CopyTracker` and `WriteJournal` do.
+/// Simulates writes that several replicas acknowledge, crashes of their owners, and the callers' journals.
+///
+/// It drives the library's `CallerJournal` and `CopyProgress` in the same way as `CopyTracker` and `WriteJournal` do.
 extension SimulatedReplicas {
-    /// A peer that does nothing for a while, too short for the others to give it up.
+    /// A period during which a peer processes no events.
     struct Stall {
         let peer: Int
         let end: Int64
@@ -23,7 +24,7 @@ extension SimulatedReplicas {
     struct Safety {
         var progress = CopyProgress()
         var journal = CallerJournal()
-        /// Holders that are asked whether they have what was sent in a round; nil: no round waits.
+        /// The replicas that have yet to confirm the writes of the current round, or nil if no round is pending.
         var asked: [Int]?
     }
 
@@ -31,7 +32,7 @@ extension SimulatedReplicas {
 
     func standsStill(_ index: Int) -> Int64? { stall.flatMap { $0.peer == index && now < $0.end ? $0.end : nil } }
 
-    /// What the victim sends in its last moments may reach some and not others, of whom one stands still.
+    /// Schedules a crash and stalls another peer, so that the victim's last messages may reach only some replicas.
     mutating func crashSoon(_ victim: Int, _ table: Table) {
         let others = table.placed.filter { $0 != victim }
         guard let other = others.randomElement(using: &random) else { return }
@@ -40,9 +41,9 @@ extension SimulatedReplicas {
         queue.push(.crash(victim), at: now + Int64.random(in: 20_000_000..<400_000_000, using: &random))
     }
 
-    // MARK: Confirmations
+    // MARK: Acknowledgements
 
-    /// - Parameter stamp: of the attempt: a write that was not answered is sent again, to another owner.
+    /// - Parameter stamp: Identifies the attempt, because a write that got no response is retried at another owner.
     mutating func copied(
         _ id: OperationID, _ key: Int, _ stamp: Stamp, _ response: WriteConfirmations.Response, by replica: Int, to owner: Int
     ) {
@@ -67,8 +68,8 @@ extension SimulatedReplicas {
         if !peers[operation.caller].safety.journal.note(entry, at: peers[owner].id) { problem = "a journal is full" }
     }
 
-    /// Every 100 ms: as owner, asks the holders whether they have what was sent; as caller, asks the owners, and tells the next ones of what those wrote
-    /// that are gone.
+    /// Runs every 100 ms. As an owner, the peer checks that its replicas have received its writes. As a caller, it polls the owners for
+    /// their progress and replays the journal entries of departed owners to their successors.
     mutating func followWrites(_ index: Int) {
         guard peers[index].isAlive else { return }
         queue.push(.follow(index), at: now + 100_000_000)
@@ -99,7 +100,7 @@ extension SimulatedReplicas {
         if peers[index].version >= 0 { replayJournal(index, holdsLease: false) }
     }
 
-    /// - Parameter clock: nil: the other peer has not answered.
+    /// - Parameter clock: The other peer's replication progress, or nil if it did not respond.
     mutating func progressed(_ index: Int, _ other: Int, through clock: UInt64?, isRound: Bool) {
         guard isRound else { return peers[index].safety.journal.copied(through: clock ?? 0, by: peers[other].id) }
         let missed = peers[index].safety.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
@@ -126,7 +127,7 @@ extension SimulatedReplicas {
         if tries < 1_000 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
     }
 
-    /// As the owner of the key. False: it is not.
+    /// Applies a replayed journal entry at the key's owner. Returns false if this peer does not currently serve the key.
     mutating func removeOlder(_ index: Int, _ entry: CallerJournal.Entry) -> Bool {
         let key = entry.key.withUnsafeBytes(Self.key)
         guard admitRequest(index, key) else { return false }

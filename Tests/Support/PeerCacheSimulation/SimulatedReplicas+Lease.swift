@@ -4,7 +4,7 @@ internal import PeerCacheProtocol
 
 /// Drives each peer's ``OwnershipLease``, as the library's `LeaseKeeper` does.
 extension SimulatedReplicas {
-    /// Shorter than ``failureDetection``, as in the library.
+    /// As in the library, the lease is shorter than ``failureDetection``.
     static let leaseDuration = Duration.milliseconds(600)
     static let writeLeaseDuration = Duration.milliseconds(400)
     /// The time in nanoseconds until an unresponsive member is declared dead.
@@ -16,7 +16,7 @@ extension SimulatedReplicas {
         return now < end || scenario.mutant == .ignoresLease && peers[index].lease.generation > 0
     }
 
-    /// A partition with sessions ends long before the minority would continue.
+    /// How long a minority waits before it serves again. In scenarios with sessions, partitions heal long before that.
     var isolationTimeout: Duration {
         scenario.mutant == .minorityContinues ? .zero : scenario.sessions > 0 ? .seconds(60) : .milliseconds(800)
     }
@@ -39,7 +39,7 @@ extension SimulatedReplicas {
         }
     }
 
-    /// The record that gossip would have given a peer of another one.
+    /// Returns the record of `other` that gossip would have delivered to the peer at `index`.
     func member(_ other: Int, at index: Int) -> Member? {
         guard peers[index].known.contains(other) else { return nil }
         let table = tables[peers[index].version]

@@ -3,9 +3,9 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Loads at the owner and at callers, loaders that fail, and expired values that stand in for them.
+/// Simulates loads at owners and at callers, failing loaders, and the stale values that are served when a load fails.
 extension SimulatedReplicas {
-    /// Milliseconds that a value lives, and ticks for which it is held after that.
+    /// The TTL of a value, in milliseconds. `afterlife` is the stale window that follows it, in ticks.
     static let life: Int64 = 1_500
     static let afterlife: UInt32 = 300
 
@@ -20,7 +20,7 @@ extension SimulatedReplicas {
         beginLoad(at: index, for: index, operation, key, lease, digest)
     }
 
-    /// A loader reads the data source now, and its result is there later.
+    /// Reads the data source now and delivers the result after a random delay.
     mutating func beginLoad(at index: Int, for owner: Int, _ operation: OperationID, _ key: Int, _ lease: Stamp, _ digest: UInt64) {
         let row = rows[key], hasFailed = scenario.failingLoads > 0 && Int.random(in: 0..<100, using: &random) < scenario.failingLoads
         queue.push(
@@ -30,19 +30,19 @@ extension SimulatedReplicas {
             at: now + Int64.random(in: 1_000_000..<60_000_000, using: &random))
     }
 
-    /// - Parameter row: -1: there is none; nil: the loader failed.
+    /// - Parameter row: The loaded version, -1 if the row does not exist, or nil if the loader failed.
     mutating func loaded(_ index: Int, _ id: OperationID, _ key: Int, _ lease: Stamp, _ row: Int?, _ digest: UInt64, owner: Int) {
         guard operations[id] != nil, peers[index].isAlive else { return }
         if index == owner { return fill(index, id, key, lease, row, digest) }
         send(index, owner, .fill(id, key: key, lease: lease, row: row, digest: digest))
     }
 
-    /// At the owner: stores what was loaded, unless something newer was written meanwhile.
+    /// Stores a loaded value at the owner, unless a newer write has arrived in the meantime.
     mutating func fill(_ index: Int, _ id: OperationID, _ key: Int, _ lease: Stamp, _ row: Int?, _ digest: UInt64) {
         guard let operation = operations[id] else { return }
         guard let row else {
             figures.failedLoads += 1
-            // Nothing that was removed may stand in.
+            // Fall back to an expired value, but never to a removed one.
             let isHolder = holders(of: key, by: peers[index].placement).contains(peers[index].id)
             guard let expired = access(index, key).isReadable(isHolder: isHolder) ? held(index, key, orExpired: true)?.row : nil else {
                 return queue.push(.begin(id), at: now + 5_000_000)

@@ -142,7 +142,7 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Values that did not fit into a page arrive at once.
+    /// Copies the values that did not fit into a transfer batch. The simulator does this instantly.
     private mutating func fetchDeferred(_ page: PageResult, at index: Int, from other: Int) {
         for key in page.deferred.map({ $0.key.bytes.withUnsafeBytes(Self.key) }) {
             if let (stamp, row) = held(other, key) { apply(index, key, stamp, row) }
@@ -150,7 +150,7 @@ extension SimulatedReplicas {
         for floor in page.floors { peers[index].store.raiseFloor(floor) }
     }
 
-    // MARK: What is traced
+    // MARK: Tracing
 
     private func trace(_ index: Int, _ text: String, of slots: SlotSet) {
         guard let trace else { return }

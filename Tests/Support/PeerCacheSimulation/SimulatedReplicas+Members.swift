@@ -3,7 +3,7 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Who joins, leaves, crashes and is cut off, and when the others hear of it.
+/// Simulates joins, departures, crashes and partitions, and the delay until other peers learn of them.
 extension SimulatedReplicas {
     mutating func addPeer() throws {
         let id = PeerID(high: UInt64.random(in: 1 ... .max, using: &random), low: UInt64.random(in: 1 ... .max, using: &random))
@@ -30,12 +30,12 @@ extension SimulatedReplicas {
         queue.push(.follow(peers.count - 1), at: now + 100_000_000)
     }
 
-    /// The last one that is meant for all.
+    /// The latest member table of the main cluster, ignoring those of separate groups.
     var table: Table? { tables.last { !$0.isApart } }
 
     func isApart(_ index: Int) -> Bool { peers[index].version >= 0 && tables[peers[index].version].isApart }
 
-    /// Whether a peer has given up searching, and runs a cluster of its own until it meets the others.
+    /// Whether a peer has stopped searching and runs its own cluster until it meets the others.
     func hasFoundedOwnGroup(_ index: Int) -> Bool { isApart(index) && !peers[index].isSearching }
 
     mutating func publish(placed: [Int], present: [Int], isApart: Bool = false, digest: UInt64? = nil) {
@@ -52,7 +52,7 @@ extension SimulatedReplicas {
         let table = tables[version]
         peers[index].version = version
         defer { followMembers(index, table) }
-        // It stood still, and has not heard of the tables between.
+        // A peer that was paused missed the intermediate tables, so its placement may be unchanged.
         if table.placement.digest == peers[index].placement.digest { return }
         trace?("\(now / 1_000_000) peer \(index) learns table \(version)")
         let present = table.present.filter { $0 != index && peers[$0].isAlive }.map { peers[$0].id }.sorted()
@@ -119,7 +119,7 @@ extension SimulatedReplicas {
             }
     }
 
-    /// Each side soon holds the other for dead.
+    /// Partitions the network. Each side soon declares the other dead.
     private mutating func split(_ members: [Int]) {
         (isSplit, splitAt) = (true, now)
         // These writes may not have reached their replicas yet.
@@ -137,7 +137,7 @@ extension SimulatedReplicas {
         queue.push(.change, at: now + Int64(Int.random(in: scenario.changesEvery, using: &random)) * 1_000_000)
         isSplit = false
         let members = peers.indices.filter { peers[$0].isAlive }
-        // Who hears that it was held for dead takes what it has for doubtful.
+        // A peer that learns that it was declared dead treats its entries as possibly stale.
         for index in members { queue.push(.returned(index), at: now + Int64.random(in: 0..<150_000_000, using: &random)) }
         for index in side.indices { side[index] = 0 }
         publish(placed: members, present: members)

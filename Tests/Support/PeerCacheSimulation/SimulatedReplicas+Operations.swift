@@ -3,8 +3,8 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Callers and owners of fast caches. What an owner does is decided by the library's ``OwnerWrite``, what a
-/// caller does by its ``CallerOperation``.
+/// Simulates the callers and owners of primary-backup caches. The library's ``OwnerWrite`` makes the owner's decisions, and its
+/// ``CallerOperation`` makes the caller's.
 extension SimulatedReplicas {
     static func key(_ bytes: UnsafeRawBufferPointer) -> Int { Int(String(decoding: bytes, as: UTF8.self)) ?? -1 }
     static func row(_ bytes: UnsafeRawBufferPointer) -> Int { key(UnsafeRawBufferPointer(rebasing: bytes.prefix { $0 != 0 })) }
@@ -20,7 +20,7 @@ extension SimulatedReplicas {
 
     func ackedBy(of key: Int) -> Int { key >= scenario.keys && scenario.sessions > 0 ? 2 : scenario.ackedBy }
 
-    /// The number as text, padded with zero bytes.
+    /// Encodes a row version as text, padded with zero bytes.
     private func value(_ row: Int?, of key: Int) -> [UInt8] {
         guard let row else { return [] }
         return Array("\(row)".utf8) + repeatElement(0, count: key < scenario.keys ? scenario.valueBytes : 0)
@@ -64,11 +64,11 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Messages between two peers arrive in order or not at all; a lost question goes unanswered.
+    /// Sends a message. Messages between two peers arrive in order or not at all, and a lost request gets no response.
     mutating func send(_ from: Int, _ to: Int, _ message: Message) {
         if scenario.slowAnswers > 0, case .answer(_, _, .report) = message, Int.random(in: 0..<1_000, using: &random) < scenario.slowAnswers
         {
-            // A task of its own answers, so what follows need not wait.
+            // The library responds from a separate task, so later messages may overtake this one.
             return queue.push(
                 .deliver(from: from, to: to, message), at: now + Int64.random(in: 600_000_000..<1_900_000_000, using: &random))
         }
@@ -146,7 +146,7 @@ extension SimulatedReplicas {
         case .fetch(let operation, let key, let caller): fetched(from, caller, operation, key, .zero, nil)
         case .fetched(let operation, let key, let caller, _, _): fetched(to, caller, operation, key, .zero, nil)
         case .askClock(let id), .clock(let id): removals[id]?.lacksClock = true
-        case .removeTag, .tagRemoved: break  // asked again until all have confirmed
+        case .removeTag, .tagRemoved: break  // The request is retried until all members have acknowledged it.
         case .copy(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: to, to: from)
         case .copied(let id, let key, let stamp, _): copied(id, key, stamp, .missed, by: from, to: to)
         case .askProgress(isRound: true): progressed(from, to, through: nil, isRound: true)
@@ -168,7 +168,7 @@ extension SimulatedReplicas {
         if !counts.isEmpty, !isFilling, started.isMultiple(of: 2) { return beginCount() }
         if scenario.tags > 0, !isFilling, started.isMultiple(of: 16), beginTagRemoval() { return }
         let key = isFilling ? started - 1 : Int.random(in: 0..<scenario.keys, using: &random)
-        // With two sides there are two tables: whoever is in its own.
+        // During a partition each side has its own table, so any peer that is placed in its own table can be the caller.
         let placed = scenario.splits ? Array(peers.indices) : table?.placed ?? []
         let callers = placed.filter { index in
             guard peers[index].isAlive, peers[index].version >= 0, !isApart(index), pause?.peer != index, stall?.peer != index else {
@@ -181,7 +181,7 @@ extension SimulatedReplicas {
         lastOperation += 1
         var operation = Operation(key: key, caller: caller, isRead: isRead, floor: confirmed[key])
         if !isRead {
-            // First the data source, then the cache, as users are told to.
+            // Update the data source before the cache, as the manual tells users to.
             isBeingWritten[key] = true
             let exists = isFilling || Int.random(in: 0..<3, using: &random) > 0
             rows[key] = (rows[key].version + 1, exists)
@@ -209,7 +209,7 @@ extension SimulatedReplicas {
         noteInJournal(operation, stamp, at: owner)
         isBeingWritten[operation.key] = false
         if peers[owner].hasCrashed, !isKnown(operation.key, stamp) { return }
-        // A minority acknowledges values until its lease ends, and a merge does not keep them. It has to keep the removals.
+        // A minority acknowledges writes until its lease ends. The merge may discard those values, but it must keep the removals.
         if isSplit, operation.row != nil, now - splitAt < Self.failureDetection { return }
         newest[operation.key] = max(newest[operation.key], stamp)
         if !peers[owner].hasCrashed || scenario.ackedBy > 1 { promised[operation.key] = newest[operation.key] }
@@ -218,7 +218,7 @@ extension SimulatedReplicas {
         confirmed[operation.key] = max(confirmed[operation.key], operation.floor)
     }
 
-    /// A living peer has it, or something newer.
+    /// Whether a live peer knows this stamp or a newer one for the key.
     func isKnown(_ key: Int, _ stamp: Stamp) -> Bool {
         peers.indices.contains { peers[$0].isAlive && guardStamp($0, key) >= stamp }
     }
@@ -253,7 +253,7 @@ extension SimulatedReplicas {
         placement.peers(of: slot(key), copies: scenario.copies[cache(of: key)])
     }
 
-    /// - Parameter orExpired: also what is over its time to live, if it is held on.
+    /// - Parameter orExpired: Whether to include an expired value that is still within its stale window.
     func held(_ index: Int, _ key: Int, orExpired: Bool = false, countsAsUse: Bool = false) -> (stamp: Stamp, row: Int?)? {
         let store = peers[index].store, id = id(key)
         let now = orExpired || ttl(of: key) == nil ? tick(index) : tick(index).later(by: Self.afterlife)
@@ -296,7 +296,7 @@ extension SimulatedReplicas {
         }
     }
 
-    /// Stores a write as its owner: under a new stamp above all that is known of the key.
+    /// Stores a write at the owner, with a new stamp above the key's latest known stamp.
     mutating func put(_ index: Int, _ key: Int, _ row: Int?, _ write: inout OwnerWrite) -> (WriteResult, Stamp) {
         let bytes = Array("\(key)".utf8), value = value(row, of: key)
         let (store, now, id, isServing) = (peers[index].store, tick(index), id(key), access(index, key, forWrite: true).isServing)

@@ -2,17 +2,17 @@ internal import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheTestTools
 
-/// A peer stands still, as a stopped process does: the others declare it dead and go on without it. When it is back it knows of nothing, and has
-/// the placement that they have again.
+/// Simulates a stopped process. The other peers declare it dead and continue without it. When it resumes, it is unaware of that, and the
+/// cluster returns to the placement that the peer still has.
 extension SimulatedReplicas {
     struct Pause {
         let peer: Int
-        /// Its machine does nothing either. Else only its connections stand still.
+        /// Whether the peer's state machine stops as well. Otherwise only its connections stall.
         let isWhole: Bool
         let end: Int64
     }
 
-    /// Nanoseconds within which what was sent on a connection that breaks may be lost.
+    /// Messages sent within this many nanoseconds before a connection breaks may be lost.
     private static let sentLately: Int64 = 200_000_000
 
     mutating func pause(_ members: [Int]) {
@@ -52,11 +52,11 @@ extension SimulatedReplicas {
         }
         let members = table.placed + [pause.peer]
         publish(placed: members, present: members, digest: peers[pause.peer].placement.digest)
-        // The others place it some time after they have told it.
+        // The other peers notify it that it was declared dead some time before they place it again.
         queue.push(.returned(pause.peer), at: now)
     }
 
-    /// An owner that has all of the slot finds nothing of a key.
+    /// Checks that a miss at an owner that has the complete slot does not reveal a lost write.
     mutating func misses(_ index: Int, _ key: Int) {
         if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == confirmed[key], promised[key] > .zero {
             problem = "key \(key): its owner \(index) misses what two holders have confirmed, at \(now / 1_000_000) ms"

@@ -1,4 +1,4 @@
-/// Several peers that come or leave within some hundred milliseconds.
+/// Simulates several peers joining or leaving within a few hundred milliseconds.
 extension SimulatedReplicas {
     private static let peersMax = 9
 
@@ -17,7 +17,7 @@ extension SimulatedReplicas {
 
     private mutating func soon(_ milliseconds: Int64) -> Int64 { now + Int64.random(in: 0..<milliseconds * 1_000_000, using: &random) }
 
-    /// One after another, or such as find each other first.
+    /// Starts `count` peers, either individually or in groups that find each other before they find the cluster.
     private mutating func join(_ count: Int) {
         var left = count
         while left > 0 {
@@ -34,7 +34,7 @@ extension SimulatedReplicas {
         for _ in group { try addPeer() }
         figures.joins += count
         if count == 1, Bool.random(using: &random) { return meet(group) }
-        // They own all that there is, with nothing in it.
+        // Until the group meets the cluster, it owns all slots and has no entries.
         figures.apart += count
         publish(placed: group, present: group, isApart: true)
         queue.push(.meet(group), at: soon(800))

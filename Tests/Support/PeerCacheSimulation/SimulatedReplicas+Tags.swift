@@ -3,18 +3,18 @@ internal import PeerCacheProtocol
 internal import PeerCacheStore
 internal import PeerCacheTestTools
 
-/// Removing by tag: first the data source changes every key of a tag, then the tag is removed on all members, in two rounds. No read that begins
-/// after that may return an older version. ``RemovalRounds`` decides when the removal is complete.
+/// Simulates removal by tag. Every key with the tag changes in the data source, and then the tag is removed on all members in two rounds.
+/// No read that starts afterwards may return an older version. ``RemovalRounds`` decides when the removal is complete.
 extension SimulatedReplicas {
-    /// A removal under way.
+    /// A tag removal in progress.
     struct TagRemovalCall {
         let tag: Int
         let caller: Int
-        /// Of the changed keys.
+        /// The new row version of each changed key.
         let versions: [Int: Int]
         /// `nil` while the clocks are being read.
         var rounds: RemovalRounds?
-        /// Some member's clock has not been heard.
+        /// Whether the clock of at least one member could not be read.
         var lacksClock = false
         var tries = 0
     }
@@ -25,7 +25,7 @@ extension SimulatedReplicas {
         scenario.tags == 0 || key >= scenario.keys ? .empty : ValueTags([Self.tag(key % scenario.tags), Self.tag(1_000 + key)])
     }
 
-    /// False: a key of the tag is being written.
+    /// Starts removing a random tag. Returns false if a key with that tag is being written or no caller is available.
     mutating func beginTagRemoval() -> Bool {
         let tag = Int.random(in: 0..<scenario.tags, using: &random)
         let keys = (0..<scenario.keys).filter { $0 % scenario.tags == tag }
@@ -47,7 +47,7 @@ extension SimulatedReplicas {
         peers[caller].placement.members.compactMap { member in peers.firstIndex { $0.id == member.id } }.filter { $0 != caller }
     }
 
-    /// Every answer brings its sender's clock.
+    /// Queries all members, because each response carries its sender's clock.
     private mutating func askClocks(_ id: OperationID) {
         guard let call = removals[id] else { return }
         for member in members(of: call.caller) { send(call.caller, member, .askClock(id)) }
@@ -97,7 +97,7 @@ extension SimulatedReplicas {
         if isDone { figures.tagRemovals += 1 }
     }
 
-    /// As a member.
+    /// Handles a tag removal request at a member.
     mutating func removeTag(_ index: Int, _ caller: Int, _ id: OperationID, _ tag: Int, _ stamp: Stamp, _ digest: UInt64) {
         removeHere(index, tag, stamp)
         let isConfirmed = RemovalRounds.mayAcknowledge(requested: digest, placement: peers[index].placement.digest)

@@ -12,45 +12,47 @@ package struct SimulatedReplicas {
     package struct Scenario: Sendable {
         package var seed: UInt64
         package var peers = 3
-        /// Of each cache. The caches have the keys in turn.
+        /// The number of replicas for each cache. Keys are assigned to the caches round-robin.
         package var copies = [2]
         package var keys = 24
-        /// Operations one after another.
+        /// The total number of operations to start.
         package var operations = 2_000
-        /// Microseconds between them.
+        /// The interval between operations, in microseconds.
         package var operationsEvery: Range<Int64> = 500..<8_000
-        /// Whether a deploy waits until everybody is settled.
+        /// Whether each membership change waits until the cluster has settled.
         package var isGated = true
         package var crashes = false
-        /// The cluster falls in two for a while.
+        /// Whether the cluster is temporarily partitioned.
         package var splits = false
-        /// Peers stand still for a while, one at a time.
+        /// Whether peers are paused, one at a time.
         package var pauses = false
-        /// Of a thousand messages, so many are lost between living peers; whoever sent them hears of it, as of a broken connection.
+        /// The number of messages per 1,000 that are lost between live peers. The sender notices the loss, as with a broken connection.
         package var losses = 0
-        /// Of a thousand copies, so many are lost and nobody notices: only comparing finds them. Members do not change then, as whoever takes
-        /// over would not know either.
+        /// The number of replicated writes per 1,000 that are lost unnoticed, so that only anti-entropy can find them. Membership does not
+        /// change in such scenarios, because a new owner would not notice the loss either.
         package var silentLosses = 0
-        /// Of a thousand answers to claims, so many take up to two seconds.
+        /// The number of responses to takeover requests per 1,000 that are delayed by up to two seconds.
         package var slowAnswers = 0
-        /// Milliseconds between changes of the members.
+        /// The interval between membership changes, in milliseconds.
         package var changesEvery = 500..<4_000
-        /// Several peers come at once, some of which find each other before the others, and several leave at once.
+        /// Whether several peers join or leave at once. Some joining peers find each other before they find the cluster.
         package var surges = false
-        /// The first operations write each key once, before anybody comes or goes.
+        /// Whether the first operations write each key once, before any membership change.
         package var isFilled = false
-        /// Keys that are incremented beside the others.
+        /// The number of additional keys that are used as counters.
         package var counters = 0
-        /// Different tags of the keys; one is removed now and then.
+        /// The number of distinct tags that keys share. One of them is removed occasionally.
         package var tags = 0
-        /// Values have a time to live, and are held after it.
+        /// Whether values have a TTL and a stale window.
         package var expires = false
-        /// Of a hundred loads, so many fail.
+        /// The percentage of loads that fail.
         package var failingLoads = 0
-        /// Callers load keys themselves, half of the time.
+        /// Whether half of the loads run at the caller instead of the owner.
         package var callersLoad = false
-        /// Holders that have a write before it is confirmed, the owner among them. Above 1, a crash takes nothing that was confirmed: what its owner
-        /// had sent may reach some holders and not others, and one of them may stand still meanwhile.
+        /// The number of replicas, including the owner, that store a write before it is acknowledged.
+        ///
+        /// Above 1, a crash must not lose an acknowledged write, even if the owner's last messages reach only some replicas and one replica
+        /// stalls in the meantime.
         package var ackedBy = 1
         /// The number of sessions. If there are any, they and the counters are in the last cache, which has no data source and is
         /// acknowledged by two peers, and the faults come one at a time (`SimulatedReplicas+Sessions.swift`).
@@ -64,7 +66,7 @@ package struct SimulatedReplicas {
 
         package init(seed: UInt64) { self.seed = seed }
 
-        /// A scenario in which the seed decides everything.
+        /// Creates a scenario with a mix of faults that depends on the seed.
         package init(mixed seed: UInt64) {
             self.init(seed: seed)
             copies = [1 + Int(seed % 3)]
@@ -76,7 +78,7 @@ package struct SimulatedReplicas {
             slowAnswers = seed % 17 == 6 ? 100 : 0
         }
 
-        /// Caches of different copies in the same peers, which come and go several at once.
+        /// Creates a scenario in which caches have different replica counts and several peers join or leave at once.
         package init(surge seed: UInt64) {
             self.init(seed: seed)
             (surges, isFilled, keys, operations, operationsEvery) = (true, true, 96, 400, 500..<30_000)
@@ -89,19 +91,19 @@ package struct SimulatedReplicas {
             slowAnswers = seed % 11 == 6 ? 100 : 0
         }
 
-        /// As ``init(mixed:)``, with counters.
+        /// Like ``init(mixed:)``, with counters.
         package init(counting seed: UInt64) {
             self.init(mixed: seed)
             counters = 6
         }
 
-        /// As ``init(mixed:)``, with tags, expired values, loaders that fail and those of callers.
+        /// Like ``init(mixed:)``, with tags, expiring values, failing loaders and loads at callers.
         package init(loading seed: UInt64) {
             self.init(mixed: seed)
             (tags, expires, failingLoads, callersLoad) = (seed % 4 == 3 ? 0 : 4, seed % 3 > 0, seed % 3 > 0 ? 30 : 0, seed % 2 == 0)
         }
 
-        /// Peers stand still, and nothing else happens to them.
+        /// Creates a scenario in which pauses are the only fault.
         package init(pausing seed: UInt64) {
             self.init(seed: seed)
             copies = [[3], [2], [2, 3], [3]][Int(seed % 4)]
@@ -109,21 +111,21 @@ package struct SimulatedReplicas {
             if copies == [3], seed % 4 == 3 { ackedBy = 2 }
         }
 
-        /// One peer after another crashes, with writes on their way, and is replaced.
+        /// Creates a scenario in which peers crash one at a time with writes in flight, and are replaced.
         package init(acknowledging seed: UInt64) {
             self.init(seed: seed)
             copies = [seed % 4 == 3 ? 4 : 3]
             (peers, ackedBy, crashes, operations, operationsEvery, changesEvery) = (5, 2, true, 2_400, 500..<8_000, 1_000..<1_500)
         }
 
-        /// Sessions and counters during deploys, crashes, pauses and partitions, and while peers start alone.
+        /// Creates a scenario with sessions and counters during deploys, crashes, pauses, partitions and isolated starts.
         package init(sessions seed: UInt64) {
             self.init(seed: seed)
             (peers, copies, keys, counters, sessions) = (4 + Int(seed % 2), [1 + Int(seed % 3), 3], 120, 4, 16)
             (operations, operationsEvery, changesEvery, expires) = (1_600, 1_000..<20_000, 200..<900, seed % 4 == 1)
         }
 
-        /// The same with another cache that keeps the stores full.
+        /// Like ``init(sessions:)``, with another cache that keeps the stores full.
         package init(full seed: UInt64) {
             self.init(sessions: seed)
             (peers, copies, keys, valueBytes, expires) = (5, [2, 3], 3_000, 4_000, false)
@@ -131,13 +133,16 @@ package struct SimulatedReplicas {
             (hasLoaders, policy) = (seed % 2 == 0, seed % 4 < 2 ? .lru : .tinyLFU)
         }
 
-        /// Whether what was confirmed is looked for. Crashes take with them what only one peer had; other windows lose nothing. Without surges
-        /// more messages may be lost, and a copy that is told so while its owner still gathers drops what it has.
+        /// Whether the checks require acknowledged writes to survive. A crash may lose a write that only one peer had, but no other fault
+        /// may lose one.
+        ///
+        /// Scenarios without surges may lose more messages, and a replica that is notified of a loss during its owner's takeover drops its
+        /// entries.
         var keepsAll: Bool {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && !expires
                 && (surges || pauses || !isStale && (isGated || losses == 0))
         }
-        /// Whether a read may return what was written before what was confirmed: the windows of the contract (§2).
+        /// Whether the consistency guarantees allow a read to return a value older than the last acknowledged write.
         var isStale: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
         /// Whether a takeover can wait for an unresponsive member for longer than a caller does.
         var mayTimeOut: Bool { splits || pauses || slowAnswers > 0 || ackedBy > 1 || sessions > 0 }
@@ -146,7 +151,7 @@ package struct SimulatedReplicas {
     package struct Figures: Sendable {
         package var hits = 0
         package var loads = 0
-        /// Reads that the source of a takeover answered.
+        /// Reads that were served by the source of a takeover.
         package var warm = 0
         package var lapses = 0
         package var joins = 0
@@ -154,24 +159,24 @@ package struct SimulatedReplicas {
         package var crashes = 0
         package var splits = 0
         package var pauses = 0
-        /// Of the joins and leaves, those that came with others.
+        /// Joins and departures that were part of a surge.
         package var surges = 0
-        /// Newcomers that found others later than they began.
+        /// New peers that ran separately before they found the cluster.
         package var apart = 0
         package var losses = 0
         package var pages = 0
         package var repairs = 0
         package var failures = 0
-        /// Increments that were confirmed, and those that another one overtook.
+        /// Acknowledged increments. `overtaken` counts those that conflicted with another write.
         package var counted = 0
         package var overtaken = 0
         package var tagRemovals = 0
-        /// Loads that failed, and expired values that stood in for them.
+        /// Failed loads. `expiredHits` counts those for which a stale value was served.
         package var failedLoads = 0
         package var expiredHits = 0
-        /// Times that all copies were looked at while nothing was under way.
+        /// How often all replicas were checked in a settled cluster.
         package var checks = 0
-        /// Writes of crashed owners that callers told the next ones of.
+        /// Journal entries of crashed owners that callers replayed to the new owners.
         package var replays = 0
         package var sessionReads = 0
         /// Updates and logouts in a group that had not met the cluster.
@@ -193,17 +198,17 @@ package struct SimulatedReplicas {
         /// The members that this peer has ever had in its table.
         var known: Set<Int> = []
         var clock = HybridLogicalClock()
-        /// Milliseconds that its wall clock is ahead.
+        /// How far the peer's wall clock is ahead, in milliseconds.
         var offset: UInt64
-        /// Its clock when it began.
+        /// The peer's clock reading when it started.
         var began: UInt64 = 0
         var placement = Placement.empty
         var version = -1
         var availability = [SlotAvailability](repeating: .owner, count: Slot.count)
         var isAlive = true
         var hasCrashed = false
-        /// When it crashed, what it had sent to these and had not arrived was lost.
-        var cutFrom: Set<Int> = []  // asked for membership, never iterated
+        /// The peers that never receive the messages that this peer had in flight when it crashed.
+        var cutFrom: Set<Int> = []  // Never iterated, to keep runs deterministic.
         var safety = Safety()
         var leavesAt: Int64?
     }
@@ -238,7 +243,7 @@ package struct SimulatedReplicas {
         /// A read of a slot that is being taken over, between the owner and the source of the transfer.
         case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
         case got(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), overtaken(OperationID)
-        /// `isApart` tells that the owner belonged to a group that had not met the cluster.
+        /// `isApart` is true if the owner belonged to a group that had not met the cluster.
         case written(OperationID, Stamp, isApart: Bool)
         case look(OperationID, key: Int), looked(OperationID, row: Int?, Stamp, isApart: Bool)
         case yourTurn(OperationID, key: Int, lease: Stamp, digest: UInt64)
@@ -247,7 +252,7 @@ package struct SimulatedReplicas {
         case copy(OperationID, key: Int, Stamp, row: Int?), copied(OperationID, key: Int, Stamp, WriteConfirmations.Response)
         case askProgress(isRound: Bool), progress(through: UInt64, isRound: Bool)
         case removeOlder(CallerJournal.Entry, tries: Int), removedOlder(CallerJournal.Entry, tries: Int, isDone: Bool)
-        /// Brings its sender's clock, as every message does.
+        /// An empty response that only carries the sender's clock, as every message does.
         case clock(OperationID)
     }
 
@@ -262,7 +267,7 @@ package struct SimulatedReplicas {
     struct Table {
         var placed: [Int]
         var present: [Int]
-        /// Of newcomers that have not found the others.
+        /// Whether the table belongs to a group of new peers that have not found the cluster yet.
         var isApart: Bool
         var placement: Placement
     }
@@ -272,15 +277,15 @@ package struct SimulatedReplicas {
         var caller: Int
         var isRead: Bool
         var row: Int?
-        /// The newest version that had been written for sure when it began.
+        /// For a read, the latest version that was acknowledged when it started. For a write, the version that it writes.
         var floor: Int
-        /// For a key without a data source.
+        /// The kind of operation on a counter or session, or nil if the key has a data source.
         var use: SessionUse?
-        /// An update has sent its write.
+        /// Whether an update has sent its write.
         var isWriting = false
         var beganAt: Int64 = 0
         var way = CallerOperation(.read(loads: true), timeout: 0, now: 0)
-        /// The digest of the placement that the caller asked by, and what it waits for.
+        /// The digest of the placement under which the caller sent its last request.
         var asked: UInt64 = 0
         var waitsFor: PeerID?
         var waitsUntil: Int64 = 0
@@ -289,45 +294,45 @@ package struct SimulatedReplicas {
     let scenario: Scenario
     let secret: HashSecret
     package internal(set) var figures = Figures()
-    /// The first thing that went wrong.
+    /// The first failed check, or nil if there is none.
     package internal(set) var problem: String?
     package var trace: ((String) -> Void)?
-    /// Of the times of all events: equal for equal scenarios, in every process.
+    /// A hash of all event times. Equal scenarios give equal hashes in every process.
     package private(set) var hash: UInt64 = 0xCBF2_9CE4_8422_2325
     var random: SeededRandom
     var queue = EventQueue<Event>()
     var now: Int64 = 0
     var peers: [Peer] = []
-    /// Member tables in their order.
+    /// All member tables, oldest first.
     var tables: [Table] = []
-    /// Peers that are about to come or to leave.
+    /// The number of peers that are about to join or leave.
     var moving = 0
-    var lastDelivery: [Int: Int64] = [:]  // looked up, never iterated
-    var operations: [OperationID: Operation] = [:]  // looked up, never iterated
+    var lastDelivery: [Int: Int64] = [:]  // Never iterated, to keep runs deterministic.
+    var operations: [OperationID: Operation] = [:]  // Never iterated, to keep runs deterministic.
     var lastOperation = 0
-    var removals: [OperationID: TagRemovalCall] = [:]  // looked up, never iterated
+    var removals: [OperationID: TagRemovalCall] = [:]  // Never iterated, to keep runs deterministic.
     var started = 0
-    /// The data source: version and value of each key; nil: it does not exist.
+    /// The data source, which has a version for each key and records whether its row exists.
     var rows: [(version: Int, exists: Bool)]
-    /// The newest versions whose write or removal was confirmed and did not go with all holders.
+    /// For each key, the newest version whose write or removal was acknowledged and not lost with all of its replicas.
     var confirmed: [Int]
-    /// The highest stamp of a confirmed write or removal that did not go with all its holders.
+    /// For each key, the highest stamp of an acknowledged write or removal that was not lost with all of its replicas.
     var newest: [Stamp]
-    /// Of ``newest``, what may not be lost.
+    /// The stamps from ``newest`` that must not be lost.
     var promised: [Stamp]
-    /// What all holders had when nothing was under way last, and nobody has crashed since.
+    /// The stamps that all replicas had when the cluster was last settled. A crash resets them.
     var assured: [Stamp]
-    /// Peers of two sides hear nothing of each other.
+    /// Each peer's side of a partition. Peers on different sides cannot reach each other.
     var side: [Int] = []
     var isSplit = false
     var splitAt: Int64 = 0
     var pause: Pause?
     var stall: Stall?
-    /// Writes that wait for other holders.
-    var unconfirmed: [OperationID: Unconfirmed] = [:]  // looked up, never iterated
-    /// What all others had when a peer came back that had stood still.
+    /// The writes that are waiting for acknowledgements from replicas.
+    var unconfirmed: [OperationID: Unconfirmed] = [:]  // Never iterated, to keep runs deterministic.
+    /// The stamps that all replicas in the remaining cluster had when a paused peer resumed.
     var heldWithout: [Stamp]
-    /// When that was.
+    /// The time of each key's last acknowledged write.
     var confirmedAt: [Int64]
     var isBeingWritten: [Bool]
     /// The counters, followed by the sessions.
@@ -355,7 +360,7 @@ package struct SimulatedReplicas {
         queue.push(.change, at: 1_000_000_000 + Int64(scenario.changesEvery.lowerBound) * 2_000_000)
     }
 
-    /// Runs to the end: operations, then 20 s of rest, then a read of every key at every peer.
+    /// Runs all operations, lets the cluster settle for 20 s, and then checks every key on its replicas.
     package mutating func run() throws {
         var restUntil = Int64.max
         while problem == nil, let (time, event) = queue.pop(), time < restUntil {

@@ -1,12 +1,13 @@
 internal import PeerCacheMembership
 
-/// What travels on a stream, each whole: the handshake, frames, the end.
+/// A unit of data that a stream delivers whole: a handshake message, a frame, or the end of the stream.
 enum StreamPayload {
-    /// Hello of the dialer, answer of the listener, finish of the dialer: two round trips, with that of TCP.
+    /// The dialer's first handshake message, followed by the listener's `answer` and the dialer's `finish`. Including the TCP handshake,
+    /// connecting takes two round trips.
     case hello
     case answer(HandshakeAnswer)
     case finish(MemberRecord)
-    /// One frame as the codec wrote it, without its length.
+    /// One encoded frame.
     case frame([UInt8])
     /// The sender closed, with or without a goodbye.
     case end(Goodbye?)
@@ -17,22 +18,22 @@ enum HandshakeAnswer {
     case foreign(ForeignReason)
 }
 
-/// A TCP connection. End 0 dialled.
+/// A TCP connection in a ``SimulatedNetwork``. End 0 is the dialer and end 1 is the listener.
 final class SimulatedStream {
     enum Stage { case none, dialling, connected, established, closed }
     struct End {
-        /// Where it is, and which process of the owner has it.
+        /// The host of this end. `process` is the process that owns the socket.
         var host: Int
         var process = -1
         var connection: ConnectionID = 0
         var stage = Stage.none
         var sender = StreamSender()
         var receiver = StreamReceiver()
-        /// Arrival of the last packet sent to this end: packets of one direction keep their order.
+        /// The arrival time of the last packet sent to this end, which keeps the packets of one direction in order.
         var lastArrival: Int64 = 0
-        /// When the timer event of the sender is due; later events of older timers do nothing.
+        /// When the sender's current timer is due. Events from older timers are ignored.
         var timerSetFor: Int64?
-        /// Data that was not acknowledged on the wire yet, counted lazily on loss-free links.
+        /// The arrival time of data that has not been acknowledged yet. Lossless links account for acknowledgements lazily.
         var owedAt: Int64?
     }
     let number: Int

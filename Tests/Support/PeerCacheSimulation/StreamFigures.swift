@@ -1,7 +1,8 @@
-/// How lossy links delay messages on the simulated streams. It must be as on Linux, or no other figure of the simulator counts.
+/// Measures how packet loss delays messages on simulated streams. The results must match Linux, or the simulator's other figures are
+/// meaningless.
 package enum StreamFigures {
-    /// Probes on one connection, one per second: pings at 0, 100 and 200 ms, whatever was answered.
-    /// - Returns: answered within 300 ms, and not within 1 s, per 100,000.
+    /// Sends one probe per second over one connection. Each probe pings at 0, 100 and 200 ms, regardless of responses.
+    /// - Returns: How many probes per 100,000 were answered within 300 ms, and how many were not answered within 1 s.
     package static func probes(_ count: Int, lossPercent: UInt32, seed: UInt64) -> (fast: Int, slow: Int) {
         let network = SimulatedNetwork(seed: seed)
         network.quality = LinkQuality(lossPercent: lossPercent)
@@ -29,14 +30,14 @@ package enum StreamFigures {
         return (fast * 100_000 / count, slow * 100_000 / count)
     }
 
-    /// Fresh dials 100 ms apart, handshake included.
-    /// - Returns: how often one of them is answered within 1 s of the first, per 100,000.
+    /// Opens `dials` new connections 100 ms apart in each round, and performs a handshake on each.
+    /// - Returns: The number of rounds per 100,000 in which a handshake was answered within 1 s of the first dial.
     package static func freshDials(_ dials: Int, rounds: Int, lossPercent: UInt32, seed: UInt64) -> Int {
         let network = SimulatedNetwork(seed: seed)
         network.quality = LinkQuality(lossPercent: lossPercent)
         network.hosts = [SimulatedNetwork.Host(process: 0), SimulatedNetwork.Host(process: 1)]
         var answered = [Bool](repeating: false, count: rounds)
-        var rounds: [Int: Int] = [:]  // of each stream; looked up
+        var rounds: [Int: Int] = [:]  // The round of each stream. Never iterated.
         for round in answered.indices {
             for dial in 0..<dials { network.schedule(.action(round), at: Int64(round) * 10 * second + Int64(dial) * second / 10) }
         }

@@ -1,19 +1,19 @@
-/// The sending half of one end of a stream, as Linux does it as far as gossip can tell: selective acknowledgements, recovery by what was
-/// delivered later (RFC 8985, RACK-TLP), a retransmission time of 200 ms that doubles (RFC 6298), a window that falls with losses.
+/// The sending half of a simulated TCP socket. It models Linux closely enough for gossip traffic, with selective acknowledgements, RACK-TLP
+/// loss recovery (RFC 8985), a 200 ms retransmission timeout with exponential backoff (RFC 6298), and a congestion window.
 ///
-/// Counts in segments: a message has one per 1,400 bytes, and the last one carries it.
+/// Sequence numbers count segments. A message takes one segment per 1,400 bytes, and its last segment carries the payload.
 struct StreamSender {
     struct Segment {
         var payload: StreamPayload?
         var bytes: Int
-        /// Last transmission, and its number: of two at one time the higher one is later.
+        /// The time of the last transmission. `order` breaks ties between transmissions at the same time.
         var sentAt: Int64 = 0
         var order = 0
         var isSent = false
         var isHeld = false
         var isLost = false
     }
-    /// When the timer is due; `probe`: send once more to find out (RACK-TLP), before the window is given up.
+    /// The retransmission timer. If `isProbe` is set, it sends a tail loss probe instead of collapsing the window.
     struct Timer: Equatable {
         var at: Int64
         var isProbe: Bool
@@ -21,22 +21,22 @@ struct StreamSender {
 
     static let segmentBytes = 1_400
 
-    /// Not yet acknowledged, oldest first; the first one's number is `base`.
+    /// The unacknowledged segments, oldest first. The first one has the number `base`.
     private(set) var segments: [Segment] = []
     private(set) var base = 0
     private(set) var timer: Timer?
-    private var sentCount = 0  // of `segments`, a prefix
+    private var sentCount = 0  // The length of the prefix of `segments` that has been sent.
     private var estimate = RoundTripEstimate()
     private var window = 10, threshold = Int.max
-    /// Acknowledged since the window last grew by one, above the threshold.
+    /// The segments acknowledged since the window last grew during congestion avoidance.
     private var credit = 0
     private var backoff = 0
     private var transmissions = 0
     private var hasProbed = false
-    /// In recovery or after a timeout: until everything below this number has arrived.
+    /// Recovery from a loss or timeout lasts until all segments below this number are acknowledged.
     private var recoversUntil: Int?
     private var hasTimedOut = false
-    /// Since when the other side has acknowledged nothing although something is under way.
+    /// The time since which outstanding data has received no acknowledgement.
     private(set) var stuckSince: Int64?
 
     var isIdle: Bool { segments.isEmpty }
@@ -49,7 +49,7 @@ struct StreamSender {
         }
     }
 
-    /// The next segment that the window allows, marked as sent at `now`; nil: none. The caller calls until nil, then ``arm(_:)``.
+    /// Returns the next segment that the window allows and marks it as sent. Call this until it returns nil, then call ``arm(_:)``.
     mutating func nextToSend(_ now: Int64) -> (number: Int, segment: Segment)? {
         guard inFlight < window else { return nil }
         guard let index = segments[..<sentCount].firstIndex(where: { $0.isLost }) ?? (sentCount < segments.count ? sentCount : nil) else {
@@ -63,7 +63,7 @@ struct StreamSender {
     private mutating func send(_ index: Int, _ now: Int64) -> (number: Int, segment: Segment) {
         if index == sentCount {
             sentCount += 1
-            if index == 0 || timer?.isProbe == true { timer = nil }  // armed anew from here
+            if index == 0 || timer?.isProbe == true { timer = nil }  // `arm` restarts the timer.
         }
         transmissions += 1
         segments[index].sentAt = now
@@ -74,7 +74,7 @@ struct StreamSender {
         return (base + index, segments[index])
     }
 
-    /// Sets the timer where none runs.
+    /// Starts the timer unless it is already running.
     mutating func arm(_ now: Int64) {
         guard sentCount > 0 else { return timer = nil }
         guard timer == nil else { return }
@@ -85,7 +85,7 @@ struct StreamSender {
         timer = Timer(at: max(now, min(now + wait, segments[0].sentAt + timeout)), isProbe: true)
     }
 
-    /// The timer ran out. The caller sends what is returned, then what ``nextToSend(_:)`` gives.
+    /// Handles an expired timer. The caller must send the returned segment, followed by those from ``nextToSend(_:)``.
     mutating func timedOut(_ now: Int64) -> (number: Int, segment: Segment)? {
         guard let due = timer, sentCount > 0 else { return nil }
         timer = nil
@@ -105,7 +105,7 @@ struct StreamSender {
         return nil
     }
 
-    /// Doubles per round below the threshold, grows by one above; only while the window is what limits.
+    /// Grows the window if it limits sending. It doubles per round trip below the threshold and grows by one segment above it.
     private mutating func grow(by advanced: Int, wasInFlight: Int) {
         if window < threshold {
             if window < 2 * wasInFlight { window = min(256, window + advanced) }
@@ -115,7 +115,7 @@ struct StreamSender {
         }
     }
 
-    /// The other side has everything below `number`, and the segments in `held`.
+    /// Handles a cumulative acknowledgement of all segments below `number`, and selective acknowledgements of those in `held`.
     mutating func acknowledged(below number: Int, held: [Int], _ now: Int64) {
         let wasInFlight = inFlight
         var latest = (order: 0, isNews: false), advanced = 0, sample: Int64?
@@ -163,19 +163,19 @@ struct StreamSender {
     }
 }
 
-/// The receiving half: puts segments in order.
+/// The receiving half of a simulated TCP socket, which reassembles segments in order.
 struct StreamReceiver {
-    /// Number of the next segment to hand up.
+    /// The number of the next segment to deliver.
     private(set) var expected = 0
-    /// What came before its turn, by number. At most 256.
+    /// Up to 256 segments that arrived out of order, sorted by number.
     private var early: [(number: Int, payload: StreamPayload?)] = []
-    /// When a pure acknowledgement goes out, unless data takes it along before.
+    /// When a delayed acknowledgement is due, unless outgoing data carries it first.
     var acknowledgeAt: Int64?
 
-    /// Numbers that came before their turn, ascending.
+    /// The numbers of the out-of-order segments, ascending.
     var held: [Int] { early.map(\.number) }
 
-    /// - Returns: what can be handed up now, and whether the sender should hear at once.
+    /// - Returns: The payloads that can now be delivered, and whether to acknowledge immediately.
     mutating func receive(_ number: Int, _ payload: StreamPayload?) -> (ready: [StreamPayload], isUrgent: Bool) {
         guard number >= expected, early.count < 256, !early.contains(where: { $0.number == number }) else { return ([], true) }
         guard number == expected else {

@@ -16,8 +16,9 @@ package func makeTCPSocket() -> CInt {
     #endif
 }
 
-/// Loopback ports that refuse whoever dials them, for members that do not exist. This process holds them until it ends and never listens, so
-/// no other program can be behind them.
+/// Loopback ports that refuse all connections, for use as the addresses of nonexistent members.
+///
+/// This process keeps them bound until it exits and never listens on them, so no other program can use them.
 package enum ClosedPorts {
     package static let all = (0..<8).map { _ in hold() }
     package static let first = all[0]

@@ -2,7 +2,7 @@ package import PeerCacheCore
 package import PeerCacheMembership
 package import PeerCacheProtocol
 
-/// A message of a frame in memory of its own, so that what was sent can be compared with what was decoded.
+/// A wire message that owns its memory, so that tests can compare an encoded message with the decoded one.
 package enum OwnedMessage: Hashable, Sendable {
     case hello(MemberRecord, SettingsFingerprint)
     case gossip(GossipMessage)
@@ -50,7 +50,7 @@ package enum OwnedMessage: Hashable, Sendable {
         }
     }
 
-    /// The place of the message's kind in the order in which a decoder delivers a frame.
+    /// The position of this kind of message in the order in which a decoder delivers a frame's messages.
     package var rank: Int {
         switch self {
         case .hello: 0
@@ -66,6 +66,7 @@ package enum OwnedMessage: Hashable, Sendable {
     }
 }
 
+/// A copy of a `WireRequest` that owns its memory.
 package struct OwnedRequest: Hashable, Sendable {
     package var kind: RequestKind
     package var id: UInt64 = 0
@@ -130,6 +131,7 @@ package struct OwnedRequest: Hashable, Sendable {
     }
 }
 
+/// A copy of a `WireResponse` that owns its memory.
 package struct OwnedResponse: Hashable, Sendable {
     package var id: UInt64
     package var status: ResponseStatus

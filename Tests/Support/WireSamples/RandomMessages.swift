@@ -3,21 +3,21 @@ package import PeerCacheMembership
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// Draws messages whose fields are random, often at their limits. Everything repeats from the generator.
+/// Generates valid messages with random fields, often at their limits, for tests and fuzzers. The output depends only on the generator.
 package struct RandomMessages {
-    /// Names of caches to ask for; a random one is used now and then.
+    /// The cache names to use in requests. A random name is occasionally used instead.
     package var caches: [[UInt8]] = [Array("rows".utf8)]
     package var valueBytesMax = 2000
     package var membersMax = 5
     package var keysMax = 5
-    /// Ids of members to speak of. Few, so that tables stay small.
+    /// The member IDs to use in messages. There are only a few, so that member tables stay small.
     package var memberIDs = (1...8).map { PeerID(high: 0xA0, low: $0) }
-    /// Addresses that records advertise. Whoever believes a record dials it, so a test with a running peer gives ports that it holds.
+    /// The addresses that member records advertise. A running peer dials them, so a test with such a peer must set ports that it owns.
     package var addresses = (1...8).map { PeerAddress(host: "127.0.0.\(1 + $0)", port: $0) }
 
     package init() {}
 
-    /// A message of any kind but hello, which is valid only at the start.
+    /// Returns a message of any kind except hello, which is only valid at the start of a connection.
     package func message(using random: inout some RandomNumberGenerator) -> OwnedMessage {
         switch random.next() % 16 {
         case 0...5: .request(request(using: &random))
@@ -60,7 +60,7 @@ package struct RandomMessages {
         request.stamp = stamp(using: &random)
         request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.near.rawValue : 0)
         if random.next() % 8 == 0 { request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1) }
-        // Either, as earlier versions read the lease from the placement's field.
+        // Set only one of the two, because earlier versions read the lease from the placement field.
         if request.kind == .fill { request.lease = max(1, number(using: &random)) } else { request.placement = number(using: &random) }
         request.scheme = UInt32(truncatingIfNeeded: number(using: &random))
         request.tags = tags(using: &random)
@@ -157,7 +157,7 @@ package struct RandomMessages {
         return record
     }
 
-    /// 64 bits of any size, with the extremes more often than chance has them.
+    /// Returns a 64-bit number of any magnitude, biased towards boundary values.
     package func number(using random: inout some RandomNumberGenerator) -> UInt64 {
         switch random.next() % 8 {
         case 0: [0, 1, 127, 128, UInt64(UInt32.max), UInt64(UInt32.max) + 1, UInt64(Int64.max), .max].randomElement(using: &random) ?? 0
@@ -187,7 +187,7 @@ package struct RandomMessages {
         ResponseStatus(rawValue: UInt32(1 + random.next() % 22)) ?? .ok
     }
 
-    /// Not the largest number: the wire has no room for it (0 stands for nil).
+    /// Never returns `UInt64.max`, which cannot be encoded because the wire format reserves 0 for nil.
     private func ttl(using random: inout some RandomNumberGenerator) -> UInt64? {
         random.next() % 2 == 0 ? nil : min(number(using: &random), .max - 1)
     }

@@ -1,8 +1,8 @@
 package import PeerCacheProtocol
 
-/// Builds and reads single frames.
+/// Encodes and decodes single frames for tests and fuzzers.
 package enum SampleFrame {
-    /// A whole frame: length, clock, then the messages in this order.
+    /// Returns a complete frame, consisting of the length, the clock and the messages in the given order.
     package static func bytes(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] {
         var frame = [UInt8](repeating: 0, count: WireEncoder.headerBytes)
         for message in messages {
@@ -20,16 +20,16 @@ package enum SampleFrame {
         return frame
     }
 
-    /// As ``bytes(of:hlc:)`` without the length.
+    /// Like ``bytes(of:hlc:)``, but without the length prefix.
     package static func payload(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] { Array(bytes(of: messages, hlc: hlc)[4...]) }
 
-    /// A payload behind its length.
+    /// Prepends the length prefix to a payload.
     package static func framed(_ payload: some Collection<UInt8>) -> [UInt8] {
         let count = UInt32(truncatingIfNeeded: payload.count)
         return [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: count >> $0) } + payload
     }
 
-    /// All messages of a payload in the order of delivery, or why it is refused.
+    /// Returns the messages of a payload in delivery order, or the decoding error.
     package static func decode(_ payload: [UInt8], with decoder: WireDecoder = WireDecoder()) -> Result<[OwnedMessage], WireError> {
         var messages: [OwnedMessage] = []
         return payload.withUnsafeBytes { bytes in
@@ -42,7 +42,7 @@ package enum SampleFrame {
 }
 
 extension [OwnedMessage] {
-    /// The order in which a decoder delivers them: by kind, else as sent.
+    /// The messages in the order in which a decoder delivers them: by kind, and within a kind in the order sent.
     package var inDeliveryOrder: [OwnedMessage] {
         enumerated().sorted { ($0.element.rank, $0.offset) < ($1.element.rank, $1.offset) }.map(\.element)
     }

@@ -2,7 +2,7 @@ import Foundation
 import PeerCacheTestTools
 import SharedWireSamples
 
-/// The first inputs: valid messages for the decoders, random choices for what draws its own.
+/// Writes the seed corpus: valid messages for the decoder targets, and random bytes for targets that generate their own messages.
 enum FuzzCorpus {
     static func write(to folder: URL) throws {
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
@@ -27,7 +27,7 @@ enum FuzzCorpus {
         ].enumerated() {
             try write(.resp, number, [UInt8](repeating: 7, count: 16) + Array(text.utf8), folder)
         }
-        // Whole handshakes: hello, answer, finish, unchanged and changed.
+        // Complete handshakes (hello, answer and finish), both intact and corrupted.
         for number in 0..<16 {
             let change: UInt8 = number < 4 ? 0 : UInt8(4 * (number % 4))
             let seeds = (0..<16).map { _ in UInt8(truncatingIfNeeded: random.next()) }

@@ -15,7 +15,7 @@ private let fixedTarget: FuzzTarget? = {
     return 0
 }
 
-/// With `PEERCACHE_FUZZ_CORPUS` set, writes the seed corpus into that folder and exits: the same files every time.
+/// If `PEERCACHE_FUZZ_CORPUS` is set, writes the deterministic seed corpus to that folder and exits.
 @_cdecl("LLVMFuzzerInitialize") public func fuzzInitialize(_: UnsafeMutablePointer<CInt>?, _: UnsafeMutableRawPointer?) -> CInt {
     if let folder = ProcessInfo.processInfo.environment["PEERCACHE_FUZZ_CORPUS"], !folder.isEmpty {
         do { try FuzzCorpus.write(to: URL(fileURLWithPath: folder)) } catch { fatalError("corpus: \(error)") }

@@ -1,4 +1,4 @@
-/// Takes small values off an input; what is not there reads as zero.
+/// Reads small values from a fuzzer input. Numbers read past the end are zero.
 struct FuzzInput {
     private var rest: ArraySlice<UInt8>
 
@@ -17,11 +17,13 @@ struct FuzzInput {
         return Array(taken)
     }
 
-    /// A block behind its length of two bytes.
+    /// Reads a block with a two-byte length prefix.
     mutating func block() -> [UInt8] { bytes(Int(byte()) << 8 | Int(byte())) }
 }
 
-/// An input as a generator: the fuzzer chooses every draw; when the input is used up, a counter goes on so that no loop waits for ever.
+/// A random number generator that is backed by a fuzzer input, so that the fuzzer controls every choice.
+///
+/// When the input is exhausted, it returns a counter so that no loop runs forever.
 struct FuzzRandom: RandomNumberGenerator {
     private var input: FuzzInput
     private var counter: UInt64 = 0
@@ -35,13 +37,13 @@ struct FuzzRandom: RandomNumberGenerator {
             counter &+= 1
             return counter
         }
-        // Most draws choose among a few cases: one byte spread over the word, or now and then a whole word.
+        // Most draws choose among a few cases, so one byte is usually repeated across the word. 0xFF reads a whole word instead.
         let first = input.byte()
         return first == 0xFF ? input.number() : UInt64(first) &* 0x0101_0101_0101_0101
     }
 }
 
-/// Stops the run: libFuzzer keeps the input.
+/// Crashes if the condition is false, which makes libFuzzer save the input.
 func require(_ condition: @autoclosure () -> Bool, _ message: @autoclosure () -> String = "") {
     if !condition() { fatalError("fuzz: \(message())") }
 }

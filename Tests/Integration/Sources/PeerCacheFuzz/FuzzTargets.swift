@@ -5,7 +5,7 @@ internal import PeerCacheProtocol
 import PeerCacheTransport
 import SharedWireSamples
 
-/// What is fuzzed. The first byte of an input chooses; `PEERCACHE_FUZZ_TARGET` fixes the choice.
+/// The fuzz targets. The first byte of an input selects one, unless `PEERCACHE_FUZZ_TARGET` is set.
 enum FuzzTarget: UInt8, CaseIterable {
     case frame, samples, splitter, outbound, handshake, assembly, gossip, requestTable, slots, resp
 
@@ -24,10 +24,10 @@ enum FuzzTarget: UInt8, CaseIterable {
         }
     }
 
-    /// Kept from input to input, as a connection keeps it from frame to frame.
+    /// The decoder is reused across inputs, just as a connection reuses it across frames.
     nonisolated(unsafe) private static let decoder = WireDecoder()
 
-    /// Any bytes as a payload: memory bounded, limits kept, and what was accepted survives another round trip.
+    /// Decodes arbitrary bytes, and checks that memory is bounded, limits are enforced, and accepted messages survive a round trip.
     private static func frame(_ payload: [UInt8]) {
         let result = SampleFrame.decode(payload, with: decoder)
         require(decoder.arenaBytesTaken <= WireDecoder.arenaCap(frameBytes: payload.count), "arena")
@@ -50,7 +50,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         roundTrip(messages.filter { if case .unknownRequest = $0 { false } else { true } })
     }
 
-    /// Any value may be said to be that of a `getMany`.
+    /// Parses the value as `getMany` keys and items, because a sender can label any value that way.
     private static func checkMany(_ value: [UInt8]) {
         value.withUnsafeBytes { value in
             if let keys = WireKeys(value) {
@@ -72,18 +72,18 @@ enum FuzzTarget: UInt8, CaseIterable {
         require((member.status == .dead) == (member.cause != nil), "cause")
     }
 
-    /// Frames of other encoders may be more compact than ours, so one message at a time, as long as it fits.
+    /// Re-encodes each message separately and skips any that do not fit, because other encoders may be more compact than ours.
     private static func roundTrip(_ messages: [OwnedMessage]) {
         for message in messages {
             let payload = SampleFrame.payload(of: [message])
             guard payload.count <= WireLimits.frameBytesMax else { continue }
             let again = SampleFrame.decode(payload)
-            if case .failure(.undecodable) = again { continue }  // above the cap of memory: packed by others, not by us
+            if case .failure(.undecodable) = again { continue }  // Our encoding of the message exceeds the decoder's memory cap.
             require(again == .success([message]), "round trip of \(message)")
         }
     }
 
-    /// Valid messages: `decode(encode(x)) == x`, also with one byte changed, which must not trap.
+    /// Checks that `decode(encode(x)) == x` for valid messages, and that corrupting one byte does not cause a trap.
     private static func samples(_ random: FuzzRandom) {
         var random = random
         let samples = RandomMessages()
@@ -100,7 +100,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         frame(payload)
     }
 
-    /// A stream in two different cuts gives the same frames and the same end.
+    /// Checks that a stream yields the same frames and the same error however it is split into reads.
     private static func splitter(_ input: FuzzInput) {
         var input = input
         let cuts = input.bytes(16), stream = input.remaining
@@ -125,7 +125,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         for frame in whole.frames { Self.frame(frame) }
     }
 
-    /// Whatever is appended arrives, in frames that a receiver accepts.
+    /// Checks that every appended message arrives, in frames that a receiver accepts.
     private static func outbound(_ random: FuzzRandom) {
         var random = random
         let samples = RandomMessages()
@@ -165,7 +165,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         }
     }
 
-    /// Headers, chunks, cancels and time in any order: bytes held stay below the limit and every complete value is whole.
+    /// Feeds headers, chunks, cancellations and timeouts in any order, and checks that each assembled value has the right ID and respects
+    /// the size limit.
     private static func assembly(_ input: FuzzInput) {
         var input = input
         var limits = ConnectionLimits()
@@ -194,7 +195,7 @@ enum FuzzTarget: UInt8, CaseIterable {
         }
     }
 
-    /// Ids are never given out twice while in use, and the count is right.
+    /// Checks that an ID is never reused while it is in use, and that the table's count is correct.
     private static func requestTable(_ input: FuzzInput) {
         var input = input
         var table = RequestTable<UInt64>(countMax: 8)

@@ -2,7 +2,7 @@ import PeerCacheCore
 internal import PeerCacheMembership
 import SharedWireSamples
 
-/// A membership machine that hears decoded messages and evidence in any order: its bounds and its own record hold.
+/// Feeds decoded messages and connection events to a `GossipMachine` in any order, and checks its limits and its own member record.
 enum GossipFuzz {
     private static let me = PeerID(high: 0xA0, low: 3)
 
@@ -47,7 +47,7 @@ enum GossipFuzz {
         let connection = connections.isEmpty ? nil : connections[Int(random.next() % UInt64(connections.count))]
         switch random.next() % 16 {
         case 0...5:
-            // What arrives has been decoded.
+            // Pass the message through the codec, because the machine only ever receives decoded messages.
             let payload = SampleFrame.payload(of: [.gossip(samples.gossip(using: &random))])
             guard case .success(let messages) = SampleFrame.decode(payload), case .gossip(let message)? = messages.first else {
                 return .tick

@@ -1,7 +1,7 @@
 import PeerCacheCore
 import PeerCacheTransport
 
-/// Messages of a handshake in any order and with any change, both roles: nothing traps, and nobody who does not know the secret gets through.
+/// Feeds reordered and corrupted handshake messages to both roles. Neither may trap or accept a party that lacks the secret.
 enum HandshakeFuzz {
     private static let dialerID = PeerID(high: 1, low: 2), listenerID = PeerID(high: 3, low: 4)
 

@@ -1,7 +1,7 @@
 import NIOCore
 import PeerCacheRedis
 
-/// What clients of Redis send, in two different cuts: the same commands and the same end, and little memory.
+/// Checks that the RESP parser uses bounded memory and yields the same commands and error however the input is split into reads.
 enum RespFuzz {
     private static var limits: RespParser.Limits {
         var limits = RespParser.Limits()
@@ -34,7 +34,7 @@ enum RespFuzz {
                     found.append([])
                 }
             } catch { return found + [Array(error.reason.utf8)] }
-            // A command with its headers, a gap of one piece for each argument that was too long, and the next header.
+            // The bound allows for one command with its headers, one read for each oversized argument, and the next header.
             require(!parser.isWithinCommand || input.readableBytes <= 512 + 5 * count, "holds \(input.readableBytes) bytes")
         }
         return found

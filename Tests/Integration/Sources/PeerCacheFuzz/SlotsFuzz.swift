@@ -2,17 +2,19 @@ import PeerCacheCore
 internal import PeerCacheProtocol
 internal import PeerCacheStore
 
-/// A peer that hears what others say of slots: claims, seals, pages, digests and their answers, valid ones and changed ones, in any order.
-/// Nothing traps, memory and what is asked stay bounded, and no floor rises above what may be believed.
+/// Feeds one peer valid and corrupted slot messages in any order: takeover requests, seals, transfer batches, digests and their responses.
+///
+/// The peer must not trap, its memory and pending requests must stay bounded, and no eviction watermark may rise above the highest
+/// acceptable stamp.
 struct SlotsFuzz {
     private static let peers = (1...4).map { PeerID(high: UInt64($0), low: UInt64($0) << 32 | 7) }
     private static let start: UInt64 = 1_700_000_000_000
-    /// Slots that hold something, and with them some that do not.
+    /// The slots in which the test keys are stored. Messages also name other, empty slots.
     private static let slots = (0..<4).compactMap { Slot(index: $0) }
     private static let scheme = QuorumScheme(copies: 3, readFrom: 2, ackedBy: 2)
     private static let storeBytes = 2 << 20
 
-    /// Machines that have their placement: it takes milliseconds to tell it.
+    /// The initial state is built once and copied for each input, because applying a placement takes milliseconds.
     private static let first = Result { try SlotsFuzz() }
     private static let placements = Result {
         try [peers, Array(peers.dropLast()), [peers[0]]].enumerated().map { number, peers in
@@ -89,7 +91,7 @@ struct SlotsFuzz {
     private mutating func place(_ number: Int) throws {
         let placement = try Self.placements.get()[number]
         let present = placement.members.map(\.id).filter { $0 != Self.peers[0] }
-        voterCalls = []  // whoever answers them answers nobody
+        voterCalls = []  // The new placement makes the pending calls obsolete.
         handle(ReplicaMachine.Input.placement(placement, present: present, copies: [2], voters: 3))
         handle(VoterMachine.Input.placement(placement, present: present))
     }
@@ -112,7 +114,7 @@ struct SlotsFuzz {
         require(voter.voting.intersection(voter.mine) == voter.voting, "votes on slots of others")
     }
 
-    // MARK: Answers of others
+    // MARK: Responses from other peers
 
     private mutating func answerReplica(_ random: inout FuzzRandom, _ mine: Contents, _ other: Contents) {
         guard !replicaCalls.isEmpty else { return tick() }
@@ -194,7 +196,7 @@ struct SlotsFuzz {
     private func page(
         _ pull: PullRequest, _ mode: PageMode?, _ random: inout FuzzRandom, _ mine: Contents, _ other: Contents
     ) -> PageResult? {
-        // Mostly slots that hold something, though others were asked for.
+        // Usually send slots that have entries, even if other slots were requested.
         let asked = random.next() % 4 == 0 ? pull : drawPull(&random)
         let page = other.store.page(asked, now: other.now) { _ in Contents.name } ?? []
         let context = mine.context
@@ -207,9 +209,9 @@ struct SlotsFuzz {
         return result
     }
 
-    // MARK: What others send
+    // MARK: Message generation
 
-    /// The message as it is, with some bytes changed or cut off, or any bytes instead.
+    /// Passes the message to `read` intact, corrupted, truncated, or replaced by random bytes.
     private func changed<Result>(_ bytes: [UInt8], _ random: inout FuzzRandom, _ read: (UnsafeRawBufferPointer) -> Result) -> Result {
         var bytes = bytes
         switch random.next() % 4 {
@@ -232,7 +234,7 @@ struct SlotsFuzz {
         }
     }
 
-    /// Few different ones, so that lists close each other; sometimes one twice, which is refused.
+    /// Draws from a few digests so that voter lists close each other. Duplicates can occur, and the reader rejects them.
     private func drawPlacements(_ random: inout FuzzRandom) -> [UInt64] { (0..<random.next() % 4).map { _ in random.next() % 8 } }
 
     private func drawLists(_ random: inout FuzzRandom) -> [OpenList] {
@@ -240,7 +242,7 @@ struct SlotsFuzz {
             let drawn = (0...random.next() % 6).map { _ in
                 random.next() % 4 == 0 ? PeerID(high: random.next(), low: 1) : Self.peers[Int(random.next() % 4)]
             }
-            let voters = random.next() % 8 == 0 ? drawn : Set(drawn).sorted()  // the order of a set must not matter
+            let voters = random.next() % 8 == 0 ? drawn : Set(drawn).sorted()  // Sort the set, because its order is not deterministic.
             let list = VoterList(
                 voters: voters, since: random.next() % 4, entered: random.next(), voted: drawPlacements(&random),
                 votedAt: (0..<random.next() % 4).map { _ in random.next() % 4 },
@@ -255,7 +257,7 @@ struct SlotsFuzz {
             isBucketOnly: random.next() % 4 == 0)
     }
 
-    /// What a peer holds.
+    /// The store of one peer.
     private struct Contents {
         static let name = Array("c".utf8)
         let store: ByteStore
@@ -267,7 +269,7 @@ struct SlotsFuzz {
             cache = try store.register("c")
         }
 
-        /// Mostly one that may be believed.
+        /// Returns a stamp that is usually within the acceptable range.
         static func stamp(_ random: inout FuzzRandom) -> Stamp {
             let clock = random.next() % 8 == 0 ? random.next() : (start - random.next() % 100_000) << 16
             return Stamp(clock: clock, origin: UInt32(truncatingIfNeeded: random.next()))
@@ -276,7 +278,7 @@ struct SlotsFuzz {
         static func accepts(_ stamp: Stamp) -> Bool { stamp.milliseconds <= start + 1_000 }
 
         static func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
-            // The first byte names the slot and bucket.
+            // The first byte selects the slot and the bucket.
             (UInt64(key.first ?? 0) % 32) << 47 | publicHash(key) >> 17
         }
 

@@ -1,16 +1,17 @@
 import Foundation
 import PeerCache
 
-/// What a test asks a member for, one line each, all at a time. Keys that begin with `fast` are of a cache with one acknowledgement, those
-/// with `near` of one with near copies, those with `short` of one whose entries live for 3 s, all others of a strict one. The loader of
-/// `near` has `0` for keys that end in `loaded`. Odd numbers are stored with a tag.
+/// Executes the commands that a test writes to a member's standard input. Each line is one command, and commands run concurrently.
 ///
 ///     set KEY VALUE ID, remove KEY ID, get KEY ID, state ID, address ID, tag KEY VALUE COUNT ID, untag CACHE TAG ID
 ///
-/// `tag` stores a value with the tags `t0`, `t1` and so on, and `untag` removes a tag from a cache.
+/// The key's prefix selects the cache: `fast` needs one acknowledgement, `near` has a near cache, `short` has a TTL of 3 s, and all other
+/// keys use a strict cache. The loader of `near` returns `0` for keys that end in `loaded`. `set` stores odd numbers with a tag. `tag`
+/// stores a value with the tags `t0`, `t1` and so on, and `untag` removes a tag from a cache.
 ///
-/// Answers: `ID ok [VALUE]`, `ID miss`, `ID indeterminate`, `ID failed CODE`, and `ID ok MEMBERS SILENT REASONS` for the state: members
-/// that hold slots, slots of strict caches without this peer's vote, and what stands against its readiness.
+/// The response is `ID ok [VALUE]`, `ID miss`, `ID indeterminate` or `ID failed CODE`. `state` responds with `ID ok MEMBERS SILENT
+/// REASONS`: the number of members that hold slots, the number of strict-cache slots on which this peer does not vote yet, and the reasons
+/// why it is not ready.
 struct Commands: Sendable {
     private let peer: CachePeer
     private let strict: Cache<String, String>
@@ -33,7 +34,7 @@ struct Commands: Sendable {
         guard let id = words.last else { return }
         Task {
             let answer = await answer(words)
-            // One write of a short line: lines of different tasks do not mix.
+            // Write the short line in one call, so that the output of concurrent tasks does not interleave.
             try? FileHandle.standardOutput.write(contentsOf: Data("\(id) \(answer)\n".utf8))
         }
     }

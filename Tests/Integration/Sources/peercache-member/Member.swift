@@ -4,14 +4,17 @@ import PeerCache
 import ServiceLifecycle
 import UnixSignals
 
-/// One peer in a process of its own, for tests that kill and stop processes. Prints a JSON object per line: what it listens at, then what
-/// happens to the membership, with the time. Leaves its cluster gracefully on SIGTERM; ends at once when its standard input does.
+/// Runs one peer in its own process, for tests that kill and stop processes.
 ///
-/// It is compiled against the released revision, too (`Tests/Integration/Released`), so it uses only what is public there.
+/// It prints one timestamped JSON object per line, for its listening address and for each membership event. It leaves the cluster
+/// gracefully on SIGTERM and exits immediately when its standard input closes.
+///
+/// This program is also compiled against the released revision (`Tests/Integration/Released`), so it may only use that revision's public
+/// API.
 ///
 ///     peercache-member HOST:PORT [SEED,SEED…] [NAME] [ADVERTISED-PORT]
 ///
-/// With an advertised port, 0 for the one it listens at, it has caches too and does what its input says (``Commands``).
+/// If an advertised port is given (0 means the listening port), the peer also creates caches and executes ``Commands`` from its input.
 @main enum Member {
     static func main() async throws {
         let arguments = CommandLine.arguments
@@ -28,7 +31,7 @@ import UnixSignals
         configuration.memory = .megabytes(4)
         configuration.identity.name = arguments.count > 3 ? arguments[3] : ""
         configuration.logger.logLevel = .critical
-        // On a machine that builds and tests at the same time, members of strict caches may need longer than the default to agree.
+        // On a machine that builds and tests at the same time, quorum operations may need more than the default timeout.
         let timeout = ProcessInfo.processInfo.environment["PEERCACHE_REQUEST_TIMEOUT"].flatMap { Int($0) }
         if let timeout { configuration.requestTimeout = .seconds(timeout) }
         let advertised = arguments.count > 4 ? Int(arguments[4]) : nil
@@ -54,7 +57,7 @@ import UnixSignals
         try FileHandle.standardOutput.write(contentsOf: JSONEncoder().encode(line) + Data("\n".utf8))
     }
 
-    /// Until it ends, and the process with it.
+    /// Executes commands from standard input, and exits the process when the input closes.
     private static func readInput(_ commands: Commands?) {
         Thread.detachNewThread {
             while let line = readLine() { commands?.start(line) }

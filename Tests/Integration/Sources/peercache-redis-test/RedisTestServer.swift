@@ -3,8 +3,8 @@ import Logging
 import PeerCache
 import PeerCacheRedis
 
-/// Peers of one cluster in one process, each with a port for clients of Redis, for programs in other languages to test against. Prints the
-/// ports on one line when all peers are ready.
+/// Runs a cluster in one process, with a Redis port on each peer, for testing Redis clients in other languages. It prints the ports on one
+/// line when all peers are ready.
 ///
 ///     peercache-redis-test [PEERS] [PASSWORD]
 @main enum RedisTestServer {

@@ -4,21 +4,22 @@ import NIOPosix
 import PeerCacheCore
 import PeerCacheTesting
 
-/// Members in processes of their own that reach each other through chaos proxies only, and what happens to them.
+/// A cluster of member processes that communicate only through ``ChaosProxy`` instances, into which tests inject faults. A *seat* is the
+/// index of a proxy and of the member behind it.
 final class ChaosCluster: Sendable {
     let proxies: [ChaosProxy]
     private let members = Lock<[MemberProcess]>([])
-    /// Seats whose process is killed or stopped: each is hurt in one way at a time.
+    /// The seats whose process is currently killed or stopped. A process suffers only one fault at a time.
     private let hurt = Lock<Set<Int>>([])
-    /// What happened, for people.
+    /// The number of injected faults of each kind, for the summary.
     private let counts = Lock<[String: Int]>([:])
-    private let log = Lock<[String]>([])  // kills and stops, and when; bounded by the test's time
+    private let log = Lock<[String]>([])  // Timestamped kills and stops. The test's duration bounds its size.
 
     init(of count: Int, seed: UInt64) { proxies = (0..<count).map { ChaosProxy(seed: seed &+ UInt64($0)) } }
 
     func start() async throws {
         for proxy in proxies { try await proxy.start() }
-        // All at a time: each change of the members costs a round among the voters.
+        // Start all members concurrently, because each membership change costs a round of messages among the voters.
         let started = try await withThrowingTaskGroup(of: (Int, MemberProcess).self) { group in
             for seat in proxies.indices { group.addTask { (seat, try await self.makeMember(seat)) } }
             return try await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
@@ -38,7 +39,7 @@ final class ChaosCluster: Sendable {
     }
 
     private func makeMember(_ seat: Int) async throws -> MemberProcess {
-        // The member cannot say where it listens, as it says what it advertises: the kernel chooses the port here.
+        // The member reports its advertised address rather than its listening address, so pick a free port for it here.
         let probe = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).bind(host: "127.0.0.1", port: 0).get()
         let port = probe.localAddress?.port ?? 0
         try await probe.close()
@@ -67,7 +68,7 @@ final class ChaosCluster: Sendable {
         }
     }
 
-    /// What the members say of deaths: whoever is held for dead and is not starts empty, as if it had been killed.
+    /// The deaths that members have reported. A member that is wrongly declared dead restarts empty, as if it had been killed.
     var deaths: [String] {
         members.withLock { $0 }.flatMap { member in
             member.all.filter { ["dead", "returned"].contains($0.kind) }.map {
@@ -76,7 +77,7 @@ final class ChaosCluster: Sendable {
         }
     }
 
-    /// Members that ended although nobody killed them.
+    /// The members that exited unexpectedly.
     var crashed: [String] {
         let hurt = hurt.withLock { $0 }
         return members.withLock { $0 }.enumerated().filter { !hurt.contains($0.offset) && !$0.element.isRunning }.map(\.element.name)
@@ -84,7 +85,7 @@ final class ChaosCluster: Sendable {
 
     // MARK: Faults
 
-    /// Kills, stops and disturbs until the time is over. Nobody else is killed until everybody votes again.
+    /// Kills and stops members and disrupts connections until `end`. After a kill, the next one waits until all members vote again.
     func disturb(until end: ContinuousClock.Instant, seed: UInt64) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await self.repeatedly(until: end, pause: 500...2_000, seed: seed &+ 1) { try await self.killOne(&$0) } }
@@ -149,7 +150,7 @@ final class ChaosCluster: Sendable {
         if let seat { log.withLock { $0.append("\(Int64(secondsNow * 1_000)) \(what) of seat \(seat)") } }
     }
 
-    /// Kills and stops: milliseconds since 1970.
+    /// The log of kills and stops, with times in milliseconds since 1970.
     var faults: [String] { log.withLock { $0 } }
 
     private func claim(_ random: inout SeededRandom) -> Int? {

@@ -3,7 +3,7 @@ import NIOPosix
 import PeerCacheCore
 import PeerCacheTesting
 
-/// A port in front of a member: delays what passes, holds it back, and cuts and half-closes connections.
+/// A TCP proxy in front of a member that delays or stalls traffic, and closes or half-closes connections.
 final class ChaosProxy: Sendable {
     private struct State {
         var random: SeededRandom
@@ -19,7 +19,7 @@ final class ChaosProxy: Sendable {
 
     init(seed: UInt64) { state = Lock(State(random: SeededRandom(seed: seed))) }
 
-    /// Listens at a port of the kernel's choice.
+    /// Starts listening on an ephemeral port.
     func start() async throws {
         let listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelOption(.allowRemoteHalfClosure, value: true)
@@ -28,10 +28,10 @@ final class ChaosProxy: Sendable {
         state.withLock { $0.listener = listener }
     }
 
-    /// Where it listens; 0 before its start.
+    /// The listening port, or 0 if the proxy has not started.
     var port: Int { state.withLock { $0.listener?.localAddress?.port ?? 0 } }
 
-    /// Where new connections go from now on.
+    /// Sets the destination port for new connections.
     func forward(to port: Int) { state.withLock { $0.target = port } }
 
     func end() {
@@ -43,13 +43,13 @@ final class ChaosProxy: Sendable {
 
     func cut() { for channel in state.withLock(\.channels) { channel.close(promise: nil) } }
 
-    /// One end of one connection hears that the other says no more.
+    /// Shuts down the output of a random channel, so that its remote end reads EOF.
     func halfClose() { state.withLock { $0.channels.randomElement(using: &$0.random) }?.close(mode: .output, promise: nil) }
 
-    /// What arrives from now on passes then.
+    /// Holds back all traffic that arrives during the given time.
     func hold(milliseconds: Int64) { state.withLock { $0.heldUntil = .now() + .milliseconds(milliseconds) } }
 
-    /// No fault from now on.
+    /// Stops delaying and holding back traffic.
     func calm() {
         state.withLock {
             $0.delayMaxMilliseconds = 0
@@ -59,7 +59,7 @@ final class ChaosProxy: Sendable {
 
     // MARK: Traffic
 
-    /// Goes on with a second connection, to the member. A failure closes the first.
+    /// Pairs an inbound connection with a new connection to the member. If connecting fails, the inbound connection is closed.
     private func join(_ inbound: any Channel) -> EventLoopFuture<Void> {
         ClientBootstrap(group: inbound.eventLoop).channelOption(.allowRemoteHalfClosure, value: true)
             .connect(host: "127.0.0.1", port: state.withLock(\.target))
@@ -74,7 +74,7 @@ final class ChaosProxy: Sendable {
             }
     }
 
-    /// When something that has just arrived passes.
+    /// Returns the time at which to forward data that has just arrived.
     fileprivate func due() -> NIODeadline {
         state.withLock {
             max($0.heldUntil, .now() + .microseconds(Int64.random(in: 0...$0.delayMaxMilliseconds * 1_000, using: &$0.random)))
@@ -82,13 +82,13 @@ final class ChaosProxy: Sendable {
     }
 }
 
-/// One direction of a connection.
+/// Forwards one direction of a proxied connection.
 private final class Forwarder: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private let proxy: ChaosProxy
     private let other: any Channel
-    /// When the last piece passes: the next must not overtake it.
+    /// The time at which the previous event is forwarded. Later events must not overtake it.
     private var last = NIODeadline.uptimeNanoseconds(0)
 
     init(_ proxy: ChaosProxy, to other: any Channel) { (self.proxy, self.other) = (proxy, other) }

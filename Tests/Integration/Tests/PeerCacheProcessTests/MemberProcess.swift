@@ -2,9 +2,9 @@ import Foundation
 import PeerCacheCore
 import Testing
 
-/// A peer in a process of its own: what it says about the membership, and ways to hurt it.
+/// Runs `peercache-member` as a child process. Tests use it to observe membership events, send commands and send signals.
 ///
-/// `@unchecked Sendable` is safe: `process` and the pipes are set once, what is read is behind a lock.
+/// `@unchecked Sendable` is safe because `process` and the pipes are set once, and a lock protects the output that has been read.
 final class MemberProcess: @unchecked Sendable {
     struct Line: Decodable, Sendable {
         var time: Double
@@ -20,7 +20,7 @@ final class MemberProcess: @unchecked Sendable {
     private let lines = Lock<[Line]>([])
     private let questions = Lock(Questions())
 
-    /// Those without an answer yet.
+    /// The commands that are waiting for a response.
     private struct Questions {
         var asked = 0
         var open: [String: CheckedContinuation<[String]?, Never>] = [:]
@@ -28,12 +28,12 @@ final class MemberProcess: @unchecked Sendable {
     }
 
     /// - Parameters:
-    ///   - advertised: the port where others reach it, 0 for the one it listens at; with one, it has caches and answers what it is asked.
-    ///   - namespace: a network namespace to run in.
-    ///   - launcher: a command that is run in the namespace and then executes the program.
-    ///   - program: the name of an executable that ``Programs`` can find.
-    ///   - clock: shifts what the process sees of the time.
-    ///   - timeout: seconds that its operations wait for other peers; nil: the default.
+    ///   - advertised: The port to advertise, or 0 for the listening port. If it is set, the member creates caches and executes commands.
+    ///   - namespace: A network namespace to run in.
+    ///   - launcher: A command that is run in the namespace and then executes the program.
+    ///   - program: The name of an executable that ``Programs`` can find.
+    ///   - clock: Shifts the clocks of the process.
+    ///   - timeout: The request timeout in seconds, or nil for the default.
     init(
         _ name: String, at address: String = "127.0.0.1:0", seeds: [String] = [], advertised: Int? = nil, namespace: String? = nil,
         launcher: [String] = [], program: String = "peercache-member", clock: ShiftedClock? = nil, timeout: Int? = nil
@@ -83,7 +83,7 @@ final class MemberProcess: @unchecked Sendable {
         questions.withLock { $0.open.removeValue(forKey: id) }?.resume(returning: Array(words.dropFirst()))
     }
 
-    /// The words of its answer; nil: it ended before.
+    /// Sends a command and returns the words of the response, or nil if the process exits first.
     func ask(_ command: String) async -> [String]? {
         await withCheckedContinuation { continuation in
             let id = questions.withLock { questions -> String? in
@@ -94,12 +94,12 @@ final class MemberProcess: @unchecked Sendable {
                 return id
             }
             guard let id else { return continuation.resume(returning: nil) }
-            // Fails when it has ended, which fails the question too.
+            // The write fails if the process has exited, in which case the pending command fails too.
             try? input.fileHandleForWriting.write(contentsOf: Data("\(command) \(id)\n".utf8))
         }
     }
 
-    /// Whether it has answered all that it was asked.
+    /// Whether the member has responded to all commands.
     var isIdle: Bool { questions.withLock(\.open.isEmpty) }
 
     private func failQuestions() {
@@ -113,11 +113,11 @@ final class MemberProcess: @unchecked Sendable {
 
     var all: [Line] { lines.withLock { $0 } }
     private var listens: Line? { all.first { $0.kind == "listens" } }
-    /// Empty until it listens.
+    /// The member's ID, which is empty until it is listening.
     var id: String { listens?.peer ?? "" }
     var address: String { listens?.detail ?? "" }
 
-    /// The present members that it knows beside itself, by what it said.
+    /// The IDs of the other present members, according to the events that this member has printed.
     var others: Set<String> {
         var present: Set<String> = []
         for line in all {
@@ -130,7 +130,7 @@ final class MemberProcess: @unchecked Sendable {
         return present
     }
 
-    /// When it first said this of a member after `time`; nil: it did not.
+    /// Returns when this member first reported the event `kind` for `peer` at or after `time`, or nil if it has not.
     func time(of kind: String, _ peer: String, after time: Double = 0) -> Double? {
         all.first { $0.kind == kind && $0.peer == peer && $0.time >= time }?.time
     }
@@ -139,13 +139,13 @@ final class MemberProcess: @unchecked Sendable {
 
     var isRunning: Bool { process.isRunning }
 
-    /// Hands over what it has and ends, as at a deploy.
+    /// Sends SIGTERM, as a deploy does, and waits until the member has handed off its entries and exited.
     func leave() async throws {
         signal(SIGTERM)
         try await eventually("\(name) has left", seconds: 120) { !process.isRunning }
     }
 
-    /// Of the peer itself, also inside `ip netns exec`, which becomes the program that it runs.
+    /// Kills the peer. This also works under `ip netns exec`, which replaces itself with the program that it runs.
     func end() {
         defer { failQuestions() }
         guard process.isRunning else { return }
@@ -158,19 +158,21 @@ final class MemberProcess: @unchecked Sendable {
 extension Process {
     private static let launches = Lock(())
 
-    /// As `run()`, one process at a time: of two that start at once, one can inherit the socket by which Foundation hears that the other has
-    /// ended, and `waitUntilExit()` of the other then waits for both. A test that ends its members one after another would never end.
+    /// Like `run()`, but launches only one process at a time.
+    ///
+    /// If two processes start concurrently, one can inherit the socket that Foundation uses to detect the other's exit. `waitUntilExit()`
+    /// then waits for both, so a test that kills its members one by one would hang.
     func runAlone() throws { try Self.launches.withLock { _ in try run() } }
 }
 
-/// Seconds since 1970, as the processes print them.
+/// The current time in seconds since 1970, which is the format that member processes print.
 var secondsNow: Double { Date().timeIntervalSince1970 }
 
 struct NotInTime: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Polls until the condition holds. The time is only a bound.
+/// Polls until the condition holds, and throws if it does not within `seconds`.
 func eventually(_ what: String, seconds: Int = 30, _ condition: () async throws -> Bool) async throws {
     let deadline = ContinuousClock.now + .seconds(seconds)
     while ContinuousClock.now < deadline {
@@ -180,7 +182,7 @@ func eventually(_ what: String, seconds: Int = 30, _ condition: () async throws 
     throw NotInTime(description: "\(what): not within \(seconds) s")
 }
 
-/// Starts a cluster of processes and waits until all know each other. All end before the caller goes on.
+/// Starts a cluster of processes, waits until they all know each other, and runs `body`. The processes are killed before this returns.
 func withMembers(_ count: Int, _ body: ([MemberProcess]) async throws -> Void) async throws {
     var members: [MemberProcess] = []
     defer { for member in members { member.end() } }
@@ -192,7 +194,7 @@ func withMembers(_ count: Int, _ body: ([MemberProcess]) async throws -> Void) a
     try await body(members)
 }
 
-/// Waits until these, and no others, are what each of them knows.
+/// Waits until each member's view consists of exactly `members`.
 func expectOneView(_ members: [MemberProcess], _ what: String, seconds: Int = 30) async throws {
     try await eventually(what, seconds: seconds) {
         let ids = Set(members.map(\.id))

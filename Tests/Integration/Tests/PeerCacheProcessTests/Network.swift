@@ -1,10 +1,10 @@
 import Foundation
 import Synchronization
 
-/// Hosts of their own for processes: network namespaces on one bridge, whose links can be cut, made lossy and divided. Needs root, `ip` and
-/// `nft`.
+/// Gives each process its own host, using network namespaces on one bridge. Tests can cut links, drop packets and partition the network.
+/// This requires root, `ip` and `nft`.
 final class Network {
-    /// What is missing to make one; nil: nothing.
+    /// The reason why this machine cannot create a network, or nil if it can.
     static var obstacle: String? {
         if getuid() != 0 { return "not root" }
         if !run("ip", "netns", "list") { return "no program ip" }
@@ -20,7 +20,7 @@ final class Network {
     let count: Int
     private let family: Family
     private static let made = Atomic<Int>(0)
-    /// Interfaces have names of 15 letters at most.
+    /// A unique part for names. It is short because interface names are limited to 15 characters.
     private let mark = "\(getpid() % 100_000)x\(made.add(1, ordering: .relaxed).newValue)"
     private var bridge: String { "pcb\(mark)" }
     private var table: String { "pct\(mark)" }
@@ -50,7 +50,7 @@ final class Network {
     func remove() {
         heal()
         for host in 0..<count {
-            Self.run("ip", "link", "del", link(host))  // a namespace may live on while a process in it ends
+            Self.run("ip", "link", "del", link(host))  // The namespace may linger while a process in it is exiting.
             Self.run("ip", "netns", "del", namespace(host))
         }
         Self.run("ip", "link", "del", bridge)
@@ -76,16 +76,16 @@ final class Network {
 
     // MARK: Faults
 
-    /// The host vanishes without a word, or is back.
+    /// Disconnects a host without notifying its peers, or reconnects it.
     func setLink(_ host: Int, up isUp: Bool) throws { try must("ip", "link", "set", link(host), isUp ? "up" : "down") }
 
-    /// So many of 100 packets are lost on every link.
+    /// Drops the given percentage of packets on every link.
     func lose(percent: Int) throws { try rules(["numgen random mod 100 < \(percent) drop"]) }
 
-    /// What one sends to the other is lost; the way back works.
+    /// Drops all packets from `one` to `other`. The opposite direction keeps working.
     func cut(from one: Int, to other: Int) throws { try rules(["iifname \(link(one)) oifname \(link(other)) drop"]) }
 
-    /// The first hosts and the others cannot talk.
+    /// Partitions the first `size` hosts from the others.
     func split(first size: Int) throws {
         try rules(
             (0..<size).flatMap { one in

@@ -1,10 +1,11 @@
 import Foundation
 import Testing
 
-/// Five peers on hosts of their own: what no process on one host can show, as its kernel always answers. The tests may run side by side.
+/// Tests five peers on separate hosts, for faults that cannot occur on loopback because the kernel always responds there. The tests can run
+/// in parallel.
 @Suite(.timeLimit(.minutes(5)), .enabled(if: Network.obstacle == nil, "\(Network.obstacle ?? "")"))
 struct NetworkTests {
-    /// - Parameter areAsked: they have caches, too.
+    /// - Parameter areAsked: Whether the members also create caches and execute commands.
     private func withHosts(areAsked: Bool = false, _ body: (Network, [MemberProcess]) async throws -> Void) async throws {
         let network = try Network(hosts: 5)
         var members: [MemberProcess] = []
@@ -28,7 +29,7 @@ struct NetworkTests {
         }
     }
 
-    @Test func aHostThatVanishesIsNoticedAndComesBack() async throws {
+    @Test func disconnectedHostIsDeclaredDeadAndRejoins() async throws {
         try await withHosts { network, members in
             let begin = secondsNow
             try network.setLink(4, up: false)
@@ -42,7 +43,7 @@ struct NetworkTests {
         }
     }
 
-    @Test func lossDrawsNoVerdict() async throws {
+    @Test func packetLossCausesNoFalseDeaths() async throws {
         try await withHosts { network, members in
             let begin = secondsNow
             try network.lose(percent: 5)
@@ -56,8 +57,8 @@ struct NetworkTests {
         }
     }
 
-    /// A holder that cannot reach a living owner does not hear of what others write there.
-    @Test func aCutLinkLeavesNoOutdatedValues() async throws {
+    /// A replica that cannot reach a live owner misses the writes that other peers send to that owner.
+    @Test func cutLinkLeavesNoStaleValues() async throws {
         try await withHosts(areAsked: true) { network, members in
             let keys = (0..<60).map { "fast-\($0)" }
             func write(_ value: String) async -> Bool {
@@ -72,7 +73,7 @@ struct NetworkTests {
             }
             try await eventually("the first value is everywhere", seconds: 60) { await write("v1") }
             try network.cut(from: 1, to: 2)
-            // Until then a write may wait for its copy.
+            // During this time, a write may block while it waits for its replica.
             try await Task.sleep(for: .seconds(10))
             try await eventually("the last value is written", seconds: 60) { await write("v2") }
             for member in members {
@@ -90,7 +91,7 @@ struct NetworkTests {
         }
     }
 
-    @Test func halvesOfADividedNetworkFindEachOtherAgain() async throws {
+    @Test func partitionedClusterMergesAfterHealing() async throws {
         try await withHosts { network, members in
             try network.split(first: 2)
             try await expectOneView(Array(members[..<2]), "the smaller side is alone", seconds: 60)

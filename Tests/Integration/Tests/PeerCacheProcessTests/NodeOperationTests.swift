@@ -6,7 +6,7 @@ import Testing
 
 @testable import PeerCache
 
-/// What operators do with running `peercache-node` processes.
+/// Tests operational tasks on running `peercache-node` processes.
 @Suite(.timeLimit(.minutes(3))) final class NodeOperationTests {
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
 

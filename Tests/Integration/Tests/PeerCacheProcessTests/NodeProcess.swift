@@ -7,9 +7,9 @@ import Testing
 
 @testable import PeerCache
 
-/// `peercache-node` in a process of its own, to be used by the protocol of Redis.
+/// Runs `peercache-node` as a child process that tests access over the Redis protocol.
 ///
-/// `@unchecked Sendable` is safe: `process` is set once, what is read is behind a lock.
+/// `@unchecked Sendable` is safe because `process` is set once, and a lock protects the output that has been read.
 final class NodeProcess: @unchecked Sendable {
     private let process = Process()
     private let log = Lock("")
@@ -38,7 +38,7 @@ final class NodeProcess: @unchecked Sendable {
 
     deinit { end() }
 
-    /// As `kill -9`.
+    /// Kills the node with SIGKILL.
     func end() {
         guard process.isRunning else { return }
         kill(process.processIdentifier, SIGKILL)
@@ -53,14 +53,14 @@ final class NodeProcess: @unchecked Sendable {
 
     var text: String { log.withLock { $0 } }
     var isReady: Bool { text.contains("the node is ready") }
-    /// Where it listens for other peers, and for clients; nil: not yet.
+    /// The address on which the node listens for peers, or nil if it has not been logged yet. `redis` is the address for clients.
     var peers: String? { address("peers") }
     var redis: String? { address("redis") }
 
     private func address(_ name: String) -> String? {
         let text = text
         guard let start = text.firstRange(of: "\(name)=127.0.0.1:") else { return nil }
-        // The metadata of a log line are in order of their names, with spaces between.
+        // Log metadata is sorted by key and separated by spaces, so a complete port number is followed by a non-digit.
         guard let end = text[start.upperBound...].firstIndex(where: { !$0.isNumber }) else { return nil }
         return "127.0.0.1:\(text[start.upperBound..<end])"
     }

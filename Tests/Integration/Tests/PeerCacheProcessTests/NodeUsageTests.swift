@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// How the `peercache-node` executable reports invalid settings.
+/// Tests how the `peercache-node` executable reports invalid settings.
 struct NodeUsageTests {
     @Test func invalidSettingExitsWithUsageError() throws {
         let process = Process(), output = Pipe()

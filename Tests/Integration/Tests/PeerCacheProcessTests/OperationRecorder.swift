@@ -1,25 +1,26 @@
 import Foundation
 import PeerCacheCore
 
-/// What callers at any member did to a cluster's caches, with their times.
+/// Runs operations on the members of a ``ChaosCluster`` and records their times and results for the linearizability check.
 final class OperationRecorder: Sendable {
-    /// As the checker takes no more for one key.
+    /// The maximum number of events per key, which keeps a history within the checker's limit.
     static let eventsMax = 60
 
     private let cluster: ChaosCluster
     private let histories = Lock<[String: RegisterHistory]>([:])
-    /// The `get`s without a hit, by key.
+    /// The reads that missed, by key.
     private let misses = Lock<[String: [(start: Int64, end: Int64, member: String)]]>([:])
     private let counts = Lock<[String: Int]>([:])
-    /// Each value is written once.
+    /// The last value written. Each write uses a new value.
     private let lastValue = Lock(0)
 
     init(_ cluster: ChaosCluster) { self.cluster = cluster }
 
-    /// By key.
+    /// The recorded history of each key.
     var all: [String: RegisterHistory] { histories.withLock(\.self) }
 
-    /// Keys that were never removed, but missed by a `get` that began after a `set` was complete. To be asked after ``forgetMisses()``.
+    /// The keys that were never removed, but for which a `get` missed after a `set` had completed. Call ``forgetMisses()`` before making
+    /// the reads that this should check.
     var lost: [String] {
         let misses = misses.withLock { $0 }
         return all.filter { key, history in
@@ -29,10 +30,10 @@ final class OperationRecorder: Sendable {
         }.keys.sorted()
     }
 
-    /// While voters are killed, stopped and cut off, a miss may say that too few of them were reached in time.
+    /// Discards the recorded misses. During faults, a miss may only mean that too few voters responded in time.
     func forgetMisses() { misses.withLock { $0 = [:] } }
 
-    /// What happened to a key, for people: milliseconds since 1970, as the members print them.
+    /// Formats a key's history for a failure message. Times are in milliseconds since 1970, to match the members' output.
     func story(of key: String) -> String {
         let shift = Int64(secondsNow * 1_000) - nanosecondsNow / 1_000_000
         let events = all[key, default: RegisterHistory()].events.map { ($0.start, $0.end, "\($0.action)") }
@@ -46,7 +47,7 @@ final class OperationRecorder: Sendable {
         counts.withLock(\.self).sorted { $0.key < $1.key }.map { "\($0.value) \($0.key)" }.joined(separator: ", ")
     }
 
-    /// - Returns: the hit.
+    /// Reads a key and returns its value if the read was a hit.
     @discardableResult func get(_ key: String, at member: MemberProcess) async -> Int? {
         let start = nanosecondsNow
         let answer = await member.ask("get \(key)")
@@ -57,7 +58,7 @@ final class OperationRecorder: Sendable {
         return hit
     }
 
-    /// - Returns: the value, when it was stored for sure.
+    /// Writes a new value and returns it if the write was acknowledged.
     @discardableResult func set(_ key: String, at member: MemberProcess) async -> Int? {
         let value = lastValue.withLock { last in
             last += 1
@@ -76,7 +77,8 @@ final class OperationRecorder: Sendable {
         count(value == nil ? "remove" : "set", answer)
         switch answer {
         case ["ok"]: record(key, .write(value), start, nanosecondsNow)
-        case ["failed", "quorumUnavailable"]: break  // the library says that nothing happened: the checker must need no write
+        // This error guarantees that the write had no effect, so the history must be linearizable without it.
+        case ["failed", "quorumUnavailable"]: break
         default: record(key, .write(value), start, .max)
         }
         return answer == ["ok"]

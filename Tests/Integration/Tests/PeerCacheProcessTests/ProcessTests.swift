@@ -3,7 +3,7 @@ import PeerCache
 import PeerCacheCore
 import Testing
 
-/// Sixteen real processes on loopback. Times are printed, not asserted: bars are measured in `Benchmarks`.
+/// Tests failure detection with up to sixteen processes on loopback. Timings are only printed, because `Benchmarks` measures the targets.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ProcessTests {
     private func report(_ what: String, _ times: [Double], since begin: Double) {
         let sorted = times.map { $0 - begin }.sorted()
@@ -14,7 +14,7 @@ import Testing
 
     private func milliseconds(_ seconds: Double) -> String { "\(Int(seconds * 1000)) ms" }
 
-    @Test func everySurvivorLearnsWhoWasKilled() async throws {
+    @Test func allSurvivorsDetectKilledMember() async throws {
         try await withMembers(16) { members in
             var alive = members
             for victim in [members[3], members[0], members[9]] {
@@ -24,7 +24,7 @@ import Testing
                 try await expectOneView(alive, "the survivors of \(victim.name) agree")
                 report("kill -9 of \(victim.name)", alive.compactMap { $0.time(of: "dead", victim.id, after: begin) }, since: begin)
             }
-            // Nobody else was ever held for dead.
+            // No other member was ever declared dead.
             for member in alive {
                 let dead = Set(member.all.filter { $0.kind == "dead" }.map(\.peer))
                 #expect(dead == Set([members[0].id, members[3].id, members[9].id]))
@@ -32,7 +32,7 @@ import Testing
         }
     }
 
-    @Test func twoKilledAtOnceAreNoticed() async throws {
+    @Test func twoSimultaneousKillsAreDetected() async throws {
         try await withMembers(8) { members in
             let begin = secondsNow
             members[1].signal(SIGKILL)
@@ -45,8 +45,8 @@ import Testing
         }
     }
 
-    /// An observer hears of a kill although the peers that it asked are killed too.
-    @Test func anObserverLearnsWhoWasKilled() async throws {
+    /// An observer detects each kill, even if the peers that it was connected to are among those killed.
+    @Test func observerDetectsKilledMembers() async throws {
         try await withMembers(5) { members in
             var configuration = CachePeerConfiguration(cluster: "members")
             configuration.role = .observer
@@ -75,8 +75,8 @@ import Testing
         }
     }
 
-    /// Who stands still for a while keeps its place or comes back to it, and draws nobody else's death.
-    @Test func whoIsStoppedAndGoesOnComesBack() async throws {
+    /// A stopped member either remains a member or rejoins, and does not cause any other member to be declared dead.
+    @Test func stoppedMemberRejoinsAfterResuming() async throws {
         try await withMembers(16) { members in
             let stopped = members[7]
             stopped.signal(SIGSTOP)
@@ -91,7 +91,7 @@ import Testing
         }
     }
 
-    @Test func whoRestartsAtTheSamePortIsANewMember() async throws {
+    @Test func processRestartedOnSamePortIsNewMember() async throws {
         try await withMembers(5) { members in
             var members = members
             let (old, port) = (members[2].id, members[2].address)

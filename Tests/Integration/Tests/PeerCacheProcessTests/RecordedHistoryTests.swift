@@ -3,18 +3,18 @@ import PeerCacheTesting
 import SharedWireSamples
 import Testing
 
-/// How long members are hurt.
+/// How long faults are injected.
 private let seconds = min(3_600, max(1, ProcessInfo.processInfo.environment["PEERCACHE_CHAOS"].flatMap { Int($0) } ?? 12))
 
-/// Five processes behind proxies that disturb, while members are killed and stopped: what callers saw goes through the simulation's checker.
+/// Kills and stops five processes behind faulty proxies, and checks the recorded operations with the simulator's linearizability checker.
 ///
-/// `PEERCACHE_CHAOS=120 PEERCACHE_SEED=17 Tests/Integration/run --filter RecordedHistoryTests` disturbs for 120 seconds. The seed
+/// `PEERCACHE_CHAOS=120 PEERCACHE_SEED=17 Tests/Integration/run --filter RecordedHistoryTests` injects faults for 120 seconds. The seed
 /// determines the faults and the calls, but not their timing, so the same seed may produce a different history.
 @Suite(.serialized, .timeLimit(.minutes(4 + seconds / 60)))
 struct RecordedHistoryTests {
     static let seeds = Seeds.chosen([UInt64.random(in: 0..<1_000_000)])
 
-    @Test(arguments: seeds) func everyHitOfAStrictCacheIsExplained(seed: UInt64) async throws {
+    @Test(arguments: seeds) func strictCacheIsLinearizableUnderFaults(seed: UInt64) async throws {
         print("recorded history: PEERCACHE_SEED=\(seed)")
         try await withChaos(seed) { cluster, recorder in
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -30,7 +30,7 @@ struct RecordedHistoryTests {
             #expect(cluster.crashed == [])
             try await cluster.awaitVotes()
             recorder.forgetMisses()
-            // Nothing stale comes back, and what is written now is there: a cache that always misses must not pass.
+            // Check that no stale value reappears and that new writes are readable, so that a cache that always misses cannot pass.
             for (number, key) in recorder.all.keys.sorted().enumerated() { await readEverywhere(key, number, cluster, recorder) }
             for number in 0..<10 {
                 let key = "strict-last-\(number)"
@@ -38,7 +38,7 @@ struct RecordedHistoryTests {
                 let value = try #require(await recorder.set(key, at: writer))
                 for hit in await readEverywhere(key, number, cluster, recorder) { #expect(hit == value, "PEERCACHE_SEED=\(seed)") }
             }
-            // One process is lost at a time, so no completed write is.
+            // Only one process is killed at a time, so no acknowledged write may be lost.
             for key in recorder.lost {
                 let lines = ["\(key), PEERCACHE_SEED=\(seed)", recorder.story(of: key)] + cluster.faults + cluster.deaths
                 Issue.record("a completed write is lost: \(lines.joined(separator: "\n"))")
@@ -52,7 +52,7 @@ struct RecordedHistoryTests {
     private func withChaos(_ seed: UInt64, _ body: (ChaosCluster, OperationRecorder) async throws -> Void) async throws {
         let cluster = ChaosCluster(of: 5, seed: seed)
         defer { cluster.end() }
-        // An operation that never ends must not hold the test: it ends with its member.
+        // Kill the members after a deadline, so that an operation that never completes cannot hang the test.
         let bound = Task {
             try await Task.sleep(for: .seconds(180 + seconds))
             Issue.record("not over in time, PEERCACHE_SEED=\(seed)")
@@ -76,11 +76,11 @@ struct RecordedHistoryTests {
         return hits
     }
 
-    /// Callers at random members until the time is over or a key's history is long enough, and until all their operations ended.
+    /// Runs concurrent callers on random members until `end` or until the histories are full, and waits for their operations to finish.
     private func call(
         _ keys: [String], _ cluster: ChaosCluster, _ recorder: OperationRecorder, until end: ContinuousClock.Instant, seed: UInt64
     ) async {
-        // The reads at the end want room too.
+        // Leave room in each history for the final reads.
         let operationsMax = (OperationRecorder.eventsMax - cluster.proxies.count) * keys.count
         let callers = 12
         await withTaskGroup(of: Void.self) { group in

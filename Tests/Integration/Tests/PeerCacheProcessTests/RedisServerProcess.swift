@@ -6,11 +6,11 @@ import Testing
 
 @testable import PeerCache
 
-/// A Redis server of a test, on loopback, with a folder of its own. It writes snapshots only when it is told to.
+/// Runs a Redis server for one test, on loopback and in its own folder. The server writes snapshots only on request.
 ///
-/// `@unchecked Sendable` is safe: `process` is used by one test, which runs by itself.
+/// `@unchecked Sendable` is safe because only one test uses `process`, and that test runs serially.
 final class RedisServerProcess: @unchecked Sendable {
-    /// Another one, of Valkey for example, by `PEERCACHE_REDIS_SERVER`.
+    /// The server executable. Set `PEERCACHE_REDIS_SERVER` to use another one, such as Valkey.
     static let program = ProcessInfo.processInfo.environment["PEERCACHE_REDIS_SERVER"] ?? "/usr/bin/redis-server"
     static var isInstalled: Bool { FileManager.default.isExecutableFile(atPath: program) }
 
@@ -21,17 +21,17 @@ final class RedisServerProcess: @unchecked Sendable {
 
     var url: String { "redis://127.0.0.1:\(port)" }
 
-    /// - Parameter options: as on its command line.
+    /// - Parameter options: Additional command-line arguments for the server.
     init(_ options: String...) async throws {
         port = try await Self.freePort()
-        // Otherwise that of a cluster is higher by 10,000, which may be no port.
+        // The cluster port defaults to the client port plus 10,000, which may be out of range.
         self.options = options.contains("--cluster-enabled") ? options + ["--cluster-port", "\(try await Self.freePort())"] : options
         folder = FileManager.default.temporaryDirectory.appending(path: "peercache-redis-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
         try await start()
     }
 
-    /// It is free a moment later, too: the system gives out others first.
+    /// Returns an unused port. It stays free for a while, because the system assigns other ephemeral ports first.
     private static func freePort() async throws -> Int {
         let channel = try await ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup).bind(host: "127.0.0.1", port: 0).get()
         let port = try #require(channel.localAddress?.port)
@@ -39,7 +39,7 @@ final class RedisServerProcess: @unchecked Sendable {
         return port
     }
 
-    /// With the last snapshot, if there is one.
+    /// Starts the server, which loads its last snapshot if there is one.
     func start() async throws {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: Self.program)
@@ -63,7 +63,7 @@ final class RedisServerProcess: @unchecked Sendable {
 
     func signal(_ number: Int32) { if let process, process.isRunning { kill(process.processIdentifier, number) } }
 
-    /// As `kill -9`.
+    /// Kills the server with SIGKILL.
     func end() {
         signal(SIGCONT)
         signal(SIGKILL)

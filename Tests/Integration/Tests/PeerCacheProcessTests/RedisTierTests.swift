@@ -11,9 +11,9 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheTier
 
-/// Clusters with a real Redis server behind them, which is killed, stopped, full, or restored. Times are printed, not asserted.
+/// Tests clusters whose tier is a real Redis server that is killed, stopped, filled or restored. Timings are only printed.
 @Suite(.serialized, .timeLimit(.minutes(3)), .enabled(if: RedisServerProcess.isInstalled)) struct RedisTierTests {
-    /// Peers of this process. Their memory has room for a part of the values, so that the tier is asked all the time.
+    /// Starts peers in this process. Their memory holds only some of the values, so that they read from the tier constantly.
     private func withPeers(
         _ count: Int, _ server: RedisServerProcess, _ source: VersionedSource, memory: Int = 2,
         _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
@@ -48,7 +48,7 @@ import Testing
         try await eventually("the tier answers", seconds: 10) { peers.allSatisfy { $0.tier?.isUp == true } }
     }
 
-    /// Under load all the time: breaks the server, mends it, and looks whether reads and writes go on as they should.
+    /// Breaks and then repairs the server under continuous load, and checks that no operation fails or returns a stale value.
     private func expectCalm(
         _ name: String, pause: Duration = .seconds(2), break breaks: (RedisServerProcess) async throws -> Void,
         mend: (RedisServerProcess) async throws -> Void
@@ -81,7 +81,7 @@ import Testing
         }
     }
 
-    @Test func theServerIsATier() async throws {
+    @Test func redisStorePassesTierStoreChecks() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(
             try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
@@ -90,7 +90,7 @@ import Testing
         try await checkTierStore(store)
     }
 
-    @Test func itIsKilled() async throws {
+    @Test func cacheKeepsWorkingWhenServerIsKilled() async throws {
         try await expectCalm("killed") {
             $0.end()
         } mend: {
@@ -98,7 +98,7 @@ import Testing
         }
     }
 
-    @Test func itIsPaused() async throws {
+    @Test func cacheKeepsWorkingWhenServerIsPaused() async throws {
         try await expectCalm("paused") {
             $0.signal(SIGSTOP)
         } mend: {
@@ -106,8 +106,8 @@ import Testing
         }
     }
 
-    /// With `noeviction`, the default: it keeps what it has, and refuses what is new.
-    @Test func itIsFull() async throws {
+    /// With the default `noeviction` policy, a full server keeps its entries and rejects new ones.
+    @Test func cacheKeepsWorkingWhenServerIsFull() async throws {
         try await expectCalm("full") { server in
             let answer = try await server.ask("CONFIG", "SET", "maxmemory", "1mb")
             #expect(answer == .status("OK"))
@@ -117,7 +117,7 @@ import Testing
         }
     }
 
-    @Test func itIsRestoredFromAnOldSnapshot() async throws {
+    @Test func restoringOldSnapshotCausesNoStaleReads() async throws {
         try await expectCalm("restored") { server in
             let answer = try await server.ask("SAVE")
             #expect(answer == .status("OK"))
@@ -127,8 +127,9 @@ import Testing
         }
     }
 
-    /// With `allkeys-lru`, as the page recommends. Nothing is missed, so that only the peers' own reads keep the cache's floor.
-    @Test func aFullServerKeepsWhatIsNew() async throws {
+    /// Uses `allkeys-lru`, as the manual recommends. There are no misses, so only the peers' own reads of the cache's watermark key protect
+    /// it from eviction.
+    @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
         let text = String(repeating: "x", count: 1000), count = 20_000, floor = "peercache:1:tier:all"
         func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
@@ -143,7 +144,7 @@ import Testing
                     try await group.waitForAll()
                 }
             }
-            // It may have gone among the last ones.
+            // The watermark key may have been evicted during the last writes.
             try await eventually("the floor is there") { try await server.ask("EXISTS", floor) == .integer(1) }
         }
         try await withCache { cache in
@@ -154,8 +155,8 @@ import Testing
         }
     }
 
-    /// The replica lags behind when it takes over, and then hands back what it has. The server's `run_id` is the same before and after.
-    @Test func whatAFailoverHasLostDoesNotComeBack() async throws {
+    /// A lagging replica is promoted, and its stale data is then replicated back to the original server, whose `run_id` does not change.
+    @Test func failoverDoesNotRestoreOverwrittenValue() async throws {
         let first = try await RedisServerProcess(), second = try await RedisServerProcess(), source = VersionedSource(keys: 1)
         func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
             #expect(try await replica.ask("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
@@ -186,8 +187,8 @@ import Testing
         }
     }
 
-    /// It was reported as a full server, and the peers went on as if all had been told.
-    @Test func aServerThatTakesNoWritesSaysWhy() async throws {
+    /// This error must not be mistaken for a full server, or the peers would continue as if their writes had reached the tier.
+    @Test func serverThatRejectsWritesReportsReason() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(
             try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
@@ -202,8 +203,8 @@ import Testing
         #expect(refused?.description.contains("NOREPLICAS") == true)
     }
 
-    /// As Dragonfly's `--cluster_mode=emulated`, and a cluster of one server.
-    @Test func aClusterOfOneServerIsOneServer() async throws {
+    /// Covers a Redis Cluster with one server, which is also how Dragonfly behaves with `--cluster_mode=emulated`.
+    @Test func singleServerRedisClusterIsSupported() async throws {
         let server = try await RedisServerProcess("--cluster-enabled", "yes")
         let store = RedisTierStore(
             try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
@@ -218,8 +219,8 @@ import Testing
         try await checkTierStore(store)
     }
 
-    /// All peers are killed at once, each in a process of its own, and others start.
-    @Test func allPeersAreKilledAndStartedAgain() async throws {
+    /// All peer processes are killed at once and replaced by new ones.
+    @Test func valuesSurviveKillingAllPeers() async throws {
         let server = try await RedisServerProcess(), count = 3000
         func withNodes(_ body: (RedisConnection) async throws -> Void) async throws {
             var nodes: [NodeProcess] = []
@@ -257,8 +258,8 @@ import Testing
         }
     }
 
-    /// Passwords, users and databases, and what a server says that has others.
-    @Test func logins() async throws {
+    /// Covers passwords, users and database numbers, and the errors for wrong or missing credentials.
+    @Test func authenticatesWithCredentialsFromURL() async throws {
         let server = try await RedisServerProcess()
         #expect(
             try await server.ask(
@@ -279,7 +280,7 @@ import Testing
     }
 }
 
-/// Lets `checkTierStore` try the library's own store.
+/// Lets `checkTierStore` test the library's Redis store.
 extension RedisTierStore: TierStore {
     func write(_ entries: [TierEntry]) async throws -> [Bool] { try await write(entries.map { ($0.key, $0.value, $0.lifetime) }) }
 }

@@ -1,6 +1,6 @@
 import Foundation
 
-/// What one process sees of the time: a wall clock that is set, and a machine that was suspended.
+/// Shifts the clocks of a child process to simulate a stepped wall clock or a suspended machine.
 final class ShiftedClock: Sendable {
     private let file = FileManager.default.temporaryDirectory.appending(path: "peercache-clock-\(UUID().uuidString)")
 
@@ -9,11 +9,11 @@ final class ShiftedClock: Sendable {
     deinit { try? FileManager.default.removeItem(at: file) }
 
     /// - Parameters:
-    ///   - wallSeconds: by how much the wall clock is ahead.
-    ///   - suspendedSeconds: for how long the machine has been suspended in all.
+    ///   - wallSeconds: How far the wall clock is ahead.
+    ///   - suspendedSeconds: The total time for which the machine has been suspended.
     func set(wallSeconds: Int64 = 0, suspendedSeconds: Int64 = 0) throws {
         let bytes = withUnsafeBytes(of: (wallSeconds, suspendedSeconds)) { Data($0) }
-        // In place: the process has mapped this very file.
+        // Overwrite the file in place, because the process has it memory-mapped.
         guard let handle = try? FileHandle(forWritingTo: file) else { return try bytes.write(to: file) }
         try handle.write(contentsOf: bytes)
         try handle.close()

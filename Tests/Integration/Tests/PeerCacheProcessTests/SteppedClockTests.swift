@@ -2,7 +2,7 @@
 import Foundation
 import Testing
 
-/// Real processes whose clocks are set while they run, and were wrong when they began.
+/// Tests processes whose clocks are wrong at startup and are stepped while they run.
 @Suite(.serialized, .timeLimit(.minutes(3))) struct SteppedClockTests {
     private static let hour: Int64 = 3600
 
@@ -16,7 +16,7 @@ import Testing
         }
     }
 
-    @Test func nobodyNoticesThatClocksAreSet() async throws {
+    @Test func clockStepsDoNotAffectCluster() async throws {
         let clocks = [try ShiftedClock(), try ShiftedClock(wallSeconds: -Self.hour), try ShiftedClock(wallSeconds: 24 * Self.hour)]
         var members: [MemberProcess] = []
         defer { for member in members { member.end() } }
@@ -25,7 +25,8 @@ import Testing
             if number == 0 { try await eventually("the first listens") { !members[0].address.isEmpty } }
         }
         try await eventually("three peers with different clocks are one cluster") {
-            for member in members { if await member.ask("state") != ["ok", "3", "0"] { return false } }  // and ready
+            // The absence of further words means that the member is ready.
+            for member in members { if await member.ask("state") != ["ok", "3", "0"] { return false } }
             return true
         }
         try await eachServesTheOthers(members, "begun")
@@ -35,7 +36,7 @@ import Testing
             for clock in clocks { try clock.set(wallSeconds: step) }
             for member in members {
                 let found = await member.ask("get short-\(member.name)")
-                // A slow machine may have taken the three seconds.
+                // On a slow machine, the three-second TTL may already have passed.
                 if ContinuousClock.now - written < .seconds(2) { #expect(found == ["ok", "\(step)"], "\(member.name) at \(step) s") }
             }
             try await eachServesTheOthers(members, "at\(step)")

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// An owner that stands still while others go on, in real processes: `kill -STOP`, or a machine that is suspended.
+/// Tests an owner process that is stopped while the others keep running, as with `kill -STOP` or a suspended machine.
 @Suite(.serialized, .timeLimit(.minutes(3))) struct StoppedOwnerTests {
     private let keys = (0..<30).map { "fast-\($0)" }
 
@@ -16,7 +16,7 @@ import Testing
         try await body(members)
     }
 
-    /// Writes all keys at once; which of them the member said are written.
+    /// Writes all keys concurrently and returns those whose write was acknowledged.
     private func write(_ value: String, at member: MemberProcess) async -> Set<String> {
         await withTaskGroup(of: String?.self) { group in
             for key in keys { group.addTask { await member.ask("set \(key) \(value)") == ["ok"] ? key : nil } }
@@ -24,7 +24,7 @@ import Testing
         }
     }
 
-    /// What the keys have, all read at once; a miss is `miss`.
+    /// Reads all keys concurrently and returns the distinct values. A miss appears as `miss`.
     private func read(at member: MemberProcess) async -> Set<String> {
         await withTaskGroup(of: String.self) { group in
             for key in keys { group.addTask { await member.ask("get \(key)")?.last ?? "no answer" } }
@@ -41,13 +41,13 @@ import Testing
             let began = ContinuousClock.now
             for _ in 0..<3 { #expect(await read(at: members[1]) == ["v"]) }
             print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - began)")
-            // Each used to take 2.5 s, until after 5 s the owner was dead.
+            // If each read waited 2.5 s for the owner, the owner would have been declared dead by now, which takes 5 s.
             #expect(members[1].others.count == 2, "the stopped one is still a member")
         }
     }
 
-    /// The owner finds writes in its sockets when it goes on, which their callers have given up or done elsewhere.
-    @Test func whatAStoppedOwnerFindsDoesNotReplaceWhatWasWrittenSince() async throws {
+    /// When the owner resumes, its sockets contain writes that the callers have since abandoned or retried elsewhere.
+    @Test func resumedOwnerDoesNotOverwriteNewerWrites() async throws {
         try await withCaches { members in
             try await eventually("the first value is everywhere") { await write("v1", at: members[1]).count == keys.count }
             members[0].signal(SIGSTOP)
@@ -57,7 +57,7 @@ import Testing
             members[0].signal(SIGCONT)
             try await expectOneView(members, "it is back")
             print("stopped owner: \(unanswered.count) of \(keys.count) writes not confirmed")
-            // It may have answered with what it held until it knew that it had been missed.
+            // The resumed owner may serve its old values until it learns that it was declared dead.
             for member in members {
                 var seen: Set<String> = []
                 for attempt in 0..<600 where seen != ["v3"] {

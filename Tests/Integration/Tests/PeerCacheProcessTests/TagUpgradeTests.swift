@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Tags in a cluster of the released revision and this one.
+/// Tests tags in a cluster that mixes the released revision with the current one.
 @Suite(.serialized, .timeLimit(.minutes(4)), .requiresReleasedPrograms)
 struct TagUpgradeTests {
     private static let keys = ["fast", "near", "strict"].flatMap { cache in (0..<12).map { "\(cache)\($0)" } }
@@ -27,7 +27,7 @@ struct TagUpgradeTests {
         #expect(await members[1].ask("tag fast0 v 8") == ["failed", "incompatibleCache"])
     }
 
-    /// A released peer must not keep a value of which it cannot store all tags.
+    /// A peer of the released revision must not keep a value if it cannot store all of the value's tags.
     @Test func rollbackDoesNotKeepValuesWithManyTags() async throws {
         var members: [MemberProcess] = []
         defer { for member in members { member.end() } }

@@ -2,19 +2,22 @@ import Foundation
 import PeerCacheCore
 import PeerCacheTesting
 
-/// Callers at the members of a cluster whose processes are replaced: each key has one writer, and reads at all members are compared with what
-/// it wrote. Sessions exist only in the cache, so a miss for a session that was not removed is a fault, too.
+/// Generates load on a cluster while its processes are replaced.
+///
+/// Each key has one writer, and reads at all members are checked against its writes. Sessions exist only in the cache, so a miss for a
+/// session that was not removed is also a failure.
 final class UpgradeLoad: Sendable {
-    /// Whose keys: see `Commands`.
+    /// The key prefix, which selects the cache. See `Commands`.
     enum Kind: String, CaseIterable {
         case fast, near, strict, session
 
-        /// How long ago a write was completed that every read must know: near copies may be older for ``CacheOptions/nearFor``, 1 s.
+        /// How long after a write a read may still return an older value. Near-cache entries may be stale for ``CacheOptions/nearFor``,
+        /// which is 1 s.
         var lag: Duration { self == .near ? .milliseconds(1_100) : .zero }
     }
 
     private struct History {
-        /// Each write has a higher number than those before; that is its value.
+        /// The number of the latest write. Numbers increase, and each write stores its number as the value.
         var last = 0
         var completed: [(number: Int, at: ContinuousClock.Instant)] = []
         var isRemoved = false
@@ -37,7 +40,7 @@ final class UpgradeLoad: Sendable {
     /// These sessions are written only once, so they survive only if every handoff transfers them.
     private static let idleSessions = (0..<500).map { "session-idle-\($0)" }
 
-    /// What callers may ask from now on. Operations under way go on.
+    /// Sets the members that receive new operations. Operations in flight are not affected.
     func use(_ members: [MemberProcess]) { state.withLock { $0.members = members } }
 
     func end() { state.withLock { $0.isOver = true } }
@@ -86,7 +89,7 @@ final class UpgradeLoad: Sendable {
         for key in Self.idleSessions { _ = await read(key, .session, at: member) }
     }
 
-    /// Every key at every member: what was written last, wherever that is now.
+    /// Reads every key that has not been removed at every member, and records a failure for each one that is lost.
     func readEverywhere() async {
         let (members, keys) = state.withLock { ($0.members, $0.histories.filter { !$0.value.isRemoved }.keys.sorted()) }
         for key in keys {
@@ -136,7 +139,7 @@ final class UpgradeLoad: Sendable {
         await read(key, .session, &random)
     }
 
-    /// - Returns: the hit.
+    /// Reads a key and checks the result. Returns the value if it came from a write.
     private func read(_ key: String, _ kind: Kind, at member: MemberProcess) async -> Int? {
         let begin = ContinuousClock.now - kind.lag
         let oldest = state.withLock { $0.histories[key]?.completed.last { $0.at <= begin }?.number ?? 0 }
@@ -152,7 +155,7 @@ final class UpgradeLoad: Sendable {
             return nil
         }
         count("hits", kind)
-        if hit == 0 { return nil }  // from the loader
+        if hit == 0 { return nil }  // The value came from the loader.
         if hit < oldest { fault("\(member.name) has \(hit) for \(key), and \(oldest) was complete") }
         return hit
     }

@@ -5,13 +5,13 @@ import Testing
 
 @testable import PeerCache
 
-/// Deploys that replace the released revision by this one, and back: processes of both are one cluster, and its callers notice nothing.
-/// `Tests/Integration/Released/build` builds the released programs.
+/// Tests rolling deploys from the released revision to the current one and back. Both revisions must form one cluster without errors for
+/// its callers. `Tests/Integration/Released/build` builds the released programs.
 @Suite(.serialized, .timeLimit(.minutes(15)), .requiresReleasedPrograms)
 struct UpgradeTests {
     enum Revision: String { case released = "peercache-member-released", current = "peercache-member" }
 
-    /// Of the machines in turn: one is a second ahead, and one behind.
+    /// The clocks, which are assigned to members round-robin. One is correct, one is a second ahead, and one is a second behind.
     private let clocks: [ShiftedClock]
 
     init() throws { clocks = try [0, 1, -1].map { try ShiftedClock(wallSeconds: $0) } }
@@ -33,7 +33,7 @@ struct UpgradeTests {
         do {
             for revision in [Revision.current, .released] {
                 for number in members.indices {
-                    // As a deploy does: requests go elsewhere, then the process is told to end, and the next one waits until all are ready.
+                    // Like a real deploy, drain the member, stop it, and wait until all members are ready before replacing the next one.
                     let others = members.filter { $0 !== members[number] }
                     load.use(others)
                     try await eventually("\(members[number].name) has answered") { members[number].isIdle }
@@ -57,8 +57,8 @@ struct UpgradeTests {
         #expect(load.faults.isEmpty, "PEERCACHE_SEED=\(seed): \(load.faults.prefix(50).joined(separator: "\n"))")
     }
 
-    /// Values, their ends and removals, as clients of Redis left them at a node of the released revision, whose memory went with it.
-    @Test(.enabled(if: RedisServerProcess.isInstalled)) func aNodeReadsWhatTheReleasedOneHasStoredInARedis() async throws {
+    /// Redis clients write values, TTLs and removals through a released node. That node is killed, so the data can only come from the tier.
+    @Test(.enabled(if: RedisServerProcess.isInstalled)) func nodeReadsTierDataWrittenByReleasedRevision() async throws {
         let server = try await RedisServerProcess()
         func ask(_ program: String, _ commands: [[String]]) async throws -> [RedisReply] {
             let node = try NodeProcess(["--tier", server.url], program: program)
@@ -104,12 +104,13 @@ struct UpgradeTests {
         return member
     }
 
-    /// All are placed, vote and have gathered what they hold.
+    /// Waits until every member is placed, votes on its slots, and has finished its takeovers.
     private func awaitReadiness(of members: [MemberProcess]) async throws {
         for member in members {
             var state: [String]?
             do {
-                // A joining peer of a5176cb may fetch its slots one at a time, which takes over a minute in a debug build under load.
+                // A joining peer of the released revision may fetch its slots one at a time, which takes over a minute in a debug build
+                // under load.
                 try await eventually("\(member.name) is ready", seconds: 180) {
                     state = await member.ask("state")
                     return state == ["ok", "\(members.count)", "0"]

@@ -2,8 +2,8 @@ import PeerCacheCore
 
 @testable import PeerCache
 
-/// A data source that knows which version of each key a read may still return, and puts caches under load: reads that check that, writes, and
-/// removals after a change.
+/// A versioned data source and load generator for the tier tests. It writes or removes a key after each change, and checks that no read
+/// returns a stale version.
 final class VersionedSource: Sendable {
     struct Figures: Sendable {
         var reads: [Duration] = []
@@ -12,10 +12,10 @@ final class VersionedSource: Sendable {
     }
     private struct State: Sendable {
         var current: [Int]
-        /// A read that begins now must not return anything older.
+        /// The latest acknowledged version of each key. A read that starts now must not return an older one.
         var confirmed: [Int]
         var figures = Figures()
-        /// What was older than it may be, and what threw.
+        /// Descriptions of stale reads and thrown errors.
         var mistakes: [String] = []
         var isOver = false
     }
@@ -35,8 +35,8 @@ final class VersionedSource: Sendable {
         }
     }
 
-    /// Until ``stop()``.
-    /// - Parameter writers: keys are shared out among them, so that no two write the same.
+    /// Reads and writes until ``stop()`` is called.
+    /// - Parameter writers: The number of writers. The keys are divided among them, so that each key has only one writer.
     func run(_ caches: [Cache<Int, String>], readers: Int, writers: Int) async {
         await withTaskGroup(of: Void.self) { group in
             for reader in 0..<readers { group.addTask { await self.read(caches[reader % caches.count]) } }
@@ -81,7 +81,7 @@ final class VersionedSource: Sendable {
 
     func stop() { state.withLock { $0.isOver = true } }
 
-    /// Since the last call.
+    /// Returns the figures that were collected since the previous call.
     func takeFigures() -> Figures {
         state.withLock { state in
             defer { state.figures = Figures() }
