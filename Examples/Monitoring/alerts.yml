@@ -9,8 +9,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus"
-          description: "The process is gone, or its admin port cannot be reached. Longer than a restart takes."
+          summary: "{{ $labels.instance }} cannot be scraped"
+          description: "The process has been down, or its admin port unreachable, for longer than a restart takes."
       - alert: PeerCacheDivided
         expr: |
           max by (cluster, region) (peercache_placement_digest) != min by (cluster, region) (peercache_placement_digest)
@@ -20,7 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: "Peers of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} have different member lists"
-          description: "Parts of the cluster do not see each other, and some keys have two owners. See that every peer reaches every other at its port."
+          description: "The cluster is partitioned, and some keys have two owners. Check that every peer can reach every other peer's port."
       - alert: PeerCachePeersMissing
         expr: |
           peercache_members != on (cluster, region) group_left count by (cluster, region) (peercache_owned_slots > 0)
@@ -28,8 +28,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} sees {{ $value }} peers, and Prometheus another number"
-          description: "Peers have not found each other, or some are not scraped."
+          summary: "{{ $labels.instance }} sees {{ $value }} peers, which differs from the number scraped"
+          description: "Some peers have not discovered each other, or are not being scraped."
       - alert: PeerCacheNotReady
         expr: |
           peercache_ready == 0
@@ -38,7 +38,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "It usually takes a minute. Its admin page says what stands against it."
+          description: "A peer usually becomes ready within a minute. Check its admin page for the reason."
       - alert: PeerCacheUnavailable
         expr: |
           sum by (cluster, region, cache, code) (
@@ -48,16 +48,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Operations of {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} fail with {{ $labels.code }}"
-          description: "Owners that die are replaced within seconds, so this is the network, or too few peers for a strict cache."
+          summary: "Operations on cache {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are failing with {{ $labels.code }}"
+          description: "Failed owners are replaced within seconds, so the cause is the network, or too few peers for a strict cache."
       - alert: PeerCacheLoadsRefused
         expr: |
           increase(peercache_loads_refused_total[5m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Reads of {{ $labels.cache }} fail with .overloaded"
-          description: "Too many loaders run, or too many callers wait for one: the data source is slow, or limits.loadsMax is low."
+          summary: "Reads from cache {{ $labels.cache }} are failing with .overloaded"
+          description: "Too many loaders are running, or too many callers are waiting for one. The data source is slow, or limits.loadsMax is too low."
       - alert: PeerCacheLoadsFail
         expr: |
           sum by (cluster, region, cache) (rate(peercache_load_errors_total[5m])) / sum by (cluster, region, cache) (rate(peercache_loads_total[5m])) > 0.05
@@ -65,32 +65,32 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the loads of {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} fail"
-          description: "Look at the data source."
+          summary: "{{ $value | humanizePercentage }} of loads for cache {{ $labels.cache }} of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are failing"
+          description: "Check the data source."
       - alert: PeerCacheJournalFull
         expr: |
           increase(peercache_journal_overflows_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} could not note all of its writes"
-          description: "When an owner dies now, older values may come back. More memory gives the journal more room."
+          summary: "The write journal of {{ $labels.instance }} overflowed"
+          description: "If an owner fails now, stale values may reappear. Raise the memory limit to enlarge the journal."
       - alert: PeerCacheClockSkew
         expr: |
           increase(peercache_clock_skews_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses writes that come from the future"
-          description: "See that NTP or chrony runs on all hosts."
+          summary: "{{ $labels.instance }} is rejecting writes with timestamps in the future"
+          description: "Check that NTP or chrony is running on all hosts."
       - alert: PeerCacheFlapping
         expr: |
           sum by (cluster, region) (increase(peercache_membership_events_total{event="refuted"}[10m])) > 5 * count by (cluster, region) (peercache_ready)
         labels:
           severity: warning
         annotations:
-          summary: "Peers of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are suspected and come back, again and again"
-          description: "Processes that get no processor time, or a network that loses packets."
+          summary: "Peers of {{ $labels.cluster }}{{ with $labels.region }} in {{ . }}{{ end }} are repeatedly being suspected and recovering"
+          description: "Check for CPU starvation and packet loss."
       - alert: PeerCacheLoopsBlocked
         expr: |
           histogram_quantile(0.99, sum by (le, cluster, region, instance) (rate(peercache_event_loop_delay_seconds_bucket[5m]))) > 0.2
@@ -98,5 +98,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} answers late"
-          description: "Something blocks the event loops, or the process gets too little processor time."
+          summary: "{{ $labels.instance }} has a high event loop delay"
+          description: "Something is blocking the event loops, or the process is starved of CPU."

@@ -53,7 +53,9 @@ final class Stage: Sendable {
                         let client = clients[(worker + index / concurrency) % clients.count]
                         do {
                             let product = try await client.product(ids[index])
-                            if product.id != ids[index] { problems.append("\(client.shop.name) showed \(product.id) for \(ids[index])") }
+                            if product.id != ids[index] {
+                                problems.append("\(client.shop.name) returned product \(product.id) instead of \(ids[index])")
+                            }
                         } catch {
                             problems.append("\(client.shop.name): \(error)")
                         }

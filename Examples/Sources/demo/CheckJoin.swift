@@ -29,10 +29,10 @@ struct CheckJoin: Check {
         let failed = failures.count + joined.recorder.totals.failures
         return CheckOutcome(
             passed: failed == 0 && hits > 0 && share >= Self.hitShareMin,
-            detail: "\(joined.name) answered after \(decimal(listening.milliseconds, 0)) ms, "
+            detail: "\(joined.name) was listening after \(decimal(listening.milliseconds, 0)) ms, "
                 + "all \(stage.shops.all.count) instances saw each other after \(decimal(member.milliseconds, 0)) ms, "
                 + "\(decimal(100 * share, 1)) % of its \(reads) reads in the next 3 s were hits, "
-                + "\(failed) requests failed\(failures.reasons), \(queries - queriesBefore) database queries by all instances meanwhile",
+                + "\(failed) requests failed\(failures.reasons), \(queries - queriesBefore) database queries in total during the check",
             figures: [
                 "listeningMilliseconds": listening.milliseconds, "memberMilliseconds": member.milliseconds, "reads": Double(reads),
                 "hits": Double(hits), "hitShare": share, "failedRequests": Double(failed),

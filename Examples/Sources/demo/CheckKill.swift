@@ -41,11 +41,11 @@ struct CheckKill: Check {
         let failed = failures.count + problems.count, unsaved = savers.problems
         return CheckOutcome(
             passed: failed == 0 && unsaved.isEmpty && share <= Self.readAgainShareMax,
-            detail: "\(victim.name) (\(status)): \(failed) of \(requests) requests to the others failed\(failures.reasons)"
+            detail: "\(victim.name) (\(status)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
-                + ", \(unsaved.count) of \(savers.saved + unsaved.count) saves" + (unsaved.first.map { " (\($0))" } ?? "")
-                + ", \(again) of the \(owned.count) products it owned (\(decimal(100 * share, 1)) %) were read from the database again, "
-                + "the others saw 2 members after \(decimal(noticed.milliseconds, 0)) ms",
+                + ", \(unsaved.count) of \(savers.saved + unsaved.count) saves failed" + (unsaved.first.map { " (\($0))" } ?? "")
+                + ", \(again) of the \(owned.count) products it owned (\(decimal(100 * share, 1)) %) were reloaded from the database, "
+                + "the survivors detected the failure after \(decimal(noticed.milliseconds, 0)) ms",
             figures: [
                 "requests": Double(requests), "failedRequests": Double(failed), "saves": Double(savers.saved),
                 "failedSaves": Double(unsaved.count), "ownedProducts": Double(owned.count),
@@ -97,7 +97,7 @@ enum Held {
     /// Loads every product into the cache and waits for it to be replicated.
     static func fill(_ ids: ClosedRange<Int>, stage: Stage, shops: [ShopProcess]) async throws {
         let problems = await stage.read(Array(ids), from: shops)
-        if let first = problems.first { throw CheckImpossible(description: "\(problems.count) products could not be read first: \(first)") }
+        if let first = problems.first { throw CheckImpossible(description: "\(problems.count) products could not be preloaded: \(first)") }
         try await Task.sleep(for: .milliseconds(500))  // Replication finishes after the response has been sent.
     }
 

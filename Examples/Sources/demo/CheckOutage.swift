@@ -32,9 +32,10 @@ struct CheckOutage: Check {
         return CheckOutcome(
             passed: problems.isEmpty && isDown && after.isEmpty,
             detail:
-                "\(ids.count) products expired, and for \(decimal((ContinuousClock.now - start).milliseconds / 1_000, 0)) s the database "
-                + "answered nothing: \(problems.count) of \(reads) reads failed\(problems.first.map { " (\($0))" } ?? "")"
-                + (isDown ? "" : "; but a product that nobody had read was found") + (after.first.map { "; afterwards: \($0)" } ?? ""),
+                "\(ids.count) cached products expired during a \(decimal((ContinuousClock.now - start).milliseconds / 1_000, 0)) s "
+                + "database outage: \(problems.count) of \(reads) reads of them failed\(problems.first.map { " (\($0))" } ?? "")"
+                + (isDown ? "" : "; an uncached product was unexpectedly returned")
+                + (after.first.map { "; after the outage: \($0)" } ?? ""),
             figures: ["products": Double(ids.count), "reads": Double(reads), "failedReads": Double(problems.count)])
     }
 }
@@ -47,7 +48,7 @@ struct BrokenDatabase {
     init(_ path: String) throws {
         sign = path + ".down"
         guard FileManager.default.createFile(atPath: sign, contents: nil) else {
-            throw CheckImpossible(description: "\(sign) cannot be written")
+            throw CheckImpossible(description: "could not create \(sign)")
         }
     }
 

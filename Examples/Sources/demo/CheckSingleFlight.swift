@@ -31,9 +31,9 @@ struct CheckSingleFlight: Check {
         let wanted = Self.rounds * Self.callers
         return CheckOutcome(
             passed: answered == wanted && total == Self.rounds && most == 1,
-            detail: "\(Self.rounds) products, \(Self.callers) requests at once for each over \(shops.count) instances: "
-                + "\(answered) of \(wanted) answered, \(total) database queries, at most \(most) for one product, "
-                + "slowest \(decimal(durations.max()?.milliseconds ?? 0, 1)) ms",
+            detail: "\(Self.rounds) products, \(Self.callers) concurrent requests each across \(shops.count) instances: "
+                + "\(answered) of \(wanted) succeeded, \(total) database queries, at most \(most) per product, "
+                + "slowest round \(decimal(durations.max()?.milliseconds ?? 0, 1)) ms",
             figures: [
                 "requests": Double(wanted), "answered": Double(answered), "products": Double(Self.rounds),
                 "databaseQueries": Double(total), "databaseQueriesPerProductMax": Double(most),

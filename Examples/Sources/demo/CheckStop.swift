@@ -34,10 +34,11 @@ struct CheckStop: Check {
         let failed = failures.count + problems.count
         return CheckOutcome(
             passed: failed == 0 && status == .exited(0),
-            detail: "\(leaving.name) ended after \(decimal(stopped.milliseconds, 0)) ms (\(status)), the others saw it leave after "
+            detail: "\(leaving.name) exited after \(decimal(stopped.milliseconds, 0)) ms (\(status)), the others saw it leave after "
                 + "\(decimal(noticed.milliseconds, 0)) ms, \(failed) requests to them failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
-                + ", \(ownFailures.count) to itself; \(again) of the \(owned.count) products it owned were read from the database again",
+                + ", \(ownFailures.count) requests to \(leaving.name) failed; "
+                + "\(again) of the \(owned.count) products it owned were reloaded from the database",
             figures: [
                 "stoppedMilliseconds": stopped.milliseconds, "noticedMilliseconds": noticed.milliseconds, "failedRequests": Double(failed),
                 "failedAtLeaving": Double(ownFailures.count), "ownedProducts": Double(owned.count), "readAgain": Double(again),

@@ -31,8 +31,8 @@ struct CheckTwoWriters: Check {
         }
         return CheckOutcome(
             passed: wrong == 0,
-            detail: "\(ids.count) products, each saved through two instances at once: \(wrong) of \(ids.count * shops.count) answers "
-                + "differ from the database, which kept the first instance's save of \(firstWins) products",
+            detail: "\(ids.count) products, each saved through two instances at once: \(wrong) of \(ids.count * shops.count) reads "
+                + "differed from the database; the first writer won for \(firstWins) products",
             figures: ["products": Double(ids.count), "wrongAnswers": Double(wrong), "keptOfFirstInstance": Double(firstWins)])
     }
 

@@ -36,10 +36,10 @@ struct CheckUpdate: Check {
         let median = delays.isEmpty ? 0 : delays[delays.count / 2]
         return CheckOutcome(
             passed: late == 0 && never == 0,
-            detail: "\(Self.updates) updates, \(seen.count) next answers of other instances: \(stale.count) old, "
-                + "\(late) still old after \(decimal(Self.oldForMax.milliseconds, 0)) ms, "
-                + "new after \(decimal(median, 1)) ms in the median and \(decimal(delays.last ?? 0, 1)) ms at most"
-                + (never > 0 ? "; \(never) not within \(Self.patience)" : ""),
+            detail: "\(Self.updates) updates, \(seen.count) first reads on other instances: \(stale.count) stale, "
+                + "\(late) still stale after \(decimal(Self.oldForMax.milliseconds, 0)) ms, "
+                + "new value visible after \(decimal(median, 1)) ms (median), \(decimal(delays.last ?? 0, 1)) ms (max)"
+                + (never > 0 ? "; \(never) still stale after \(Self.patience)" : ""),
             figures: [
                 "updates": Double(Self.updates), "nextAnswers": Double(seen.count), "oldAnswers": Double(stale.count),
                 "lateAnswers": Double(late), "neverNew": Double(never),

@@ -7,32 +7,32 @@ import UnixSignals
 struct Demo: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "demo",
-        abstract: "Three shops on this machine, under load: how they cache for each other, and what happens when one dies.",
-        discussion: "Exits with 0 when all checks passed, 1 when one failed, 128 + the signal when interrupted. No process is left behind.")
+        abstract: "Runs three web shop instances that share a cache, and checks their behavior under load and during failures.",
+        discussion: "Exits with 0 if all checks pass, 1 if any fails, or 128 + the signal number if interrupted. Stops all its processes.")
 
     @Flag(help: "Print one JSON object per check and nothing else.")
     var json = false
 
-    @Option(help: "The run ends after so many seconds; checks that were not reached have failed then. 30...3600.")
+    @Option(help: "Time limit in seconds (30...3600). Checks that have not finished by then fail.")
     var seconds = 180
 
-    @Option(help: "HTTP requests per second, over all instances. 1...1000000.")
+    @Option(help: "Total HTTP requests per second across all instances (1...1000000).")
     var rate = 3_000
 
-    @Option(help: "Callers per instance, each with one connection. 1...1000.")
+    @Option(help: "Clients per instance, each with one connection (1...1000).")
     var callers = 16
 
-    @Option(help: "Exponent of the Zipf distribution over the products: 0 is uniform. 0...3.")
+    @Option(help: "Zipf exponent for product popularity (0...3). 0 is uniform.")
     var zipf = 0.99
 
-    @Option(help: "Seed of the traffic.")
+    @Option(help: "Random seed for the background traffic.")
     var seed: UInt64 = 1
 
     func validate() throws {
-        guard (30...3_600).contains(seconds) else { throw ValidationError("--seconds is \(seconds); write 30...3600.") }
-        guard (1...1_000_000).contains(rate) else { throw ValidationError("--rate is \(rate); write 1...1000000.") }
-        guard (1...1_000).contains(callers) else { throw ValidationError("--callers is \(callers); write 1...1000.") }
-        guard (0...3).contains(zipf) else { throw ValidationError("--zipf is \(zipf); write 0...3.") }
+        guard (30...3_600).contains(seconds) else { throw ValidationError("--seconds must be in 30...3600, not \(seconds).") }
+        guard (1...1_000_000).contains(rate) else { throw ValidationError("--rate must be in 1...1000000, not \(rate).") }
+        guard (1...1_000).contains(callers) else { throw ValidationError("--callers must be in 1...1000, not \(callers).") }
+        guard (0...3).contains(zipf) else { throw ValidationError("--zipf must be in 0...3, not \(zipf).") }
     }
 
     private enum End: Sendable {
@@ -75,7 +75,7 @@ struct Demo: AsyncParsableCommand {
         switch end {
         case .finished: break
         case .failed(let why): report.complete(Performance.checks, why: why)
-        case .timeIsUp: report.complete(Performance.checks, why: "not done within \(seconds) seconds")
+        case .timeIsUp: report.complete(Performance.checks, why: "did not finish within \(seconds) seconds")
         case .interrupted(let signal):
             report.complete(Performance.checks, why: "interrupted")
             exitCode = 128 + signal.rawValue
@@ -85,7 +85,7 @@ struct Demo: AsyncParsableCommand {
         if exitCode != 1 {  // Keep the logs only if a check failed and the run was not interrupted.
             try? FileManager.default.removeItem(atPath: folder)
         } else {
-            FileHandle.standardError.write(Data("The logs of the instances are in \(folder)\n".utf8))
+            FileHandle.standardError.write(Data("The instance logs are in \(folder)\n".utf8))
         }
         throw ExitCode(exitCode)
     }

@@ -18,9 +18,9 @@ enum HTTPFailure: Error, CustomStringConvertible {
 
     var description: String {
         switch self {
-        case .closed: "the connection was closed before the answer was complete"
-        case .timedOut: "no answer in time"
-        case .busy: "a second request on a connection that still waits for an answer"
+        case .closed: "the connection was closed before the response was complete"
+        case .timedOut: "the request timed out"
+        case .busy: "the connection already has a request in flight"
         }
     }
 }

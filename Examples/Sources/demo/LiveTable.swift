@@ -17,6 +17,18 @@ struct LiveTable {
     private static let header =
         "instance   members   requests/s  failed    near %   own %  peer %  miss %   database/s    p50 ms    p99 ms"
 
+    /// Explains the columns. It is printed once, before the table first appears.
+    static let legend = """
+        The table shows the background traffic, refreshed every second:
+          requests/s        successful requests per second
+          failed            requests that returned an error or timed out since the last refresh (not failed checks)
+          near, own, peer   reads served by the near cache, by this instance's store, or by another instance
+          miss              reads served by none of these
+          database/s        database queries per second
+          p50, p99          latency of successful requests, as the clients see it
+        Expect failed requests in (g), where uncached products cannot be loaded, and in (h), where requests to the paused instance time out.
+        """
+
     /// Refreshes the table until the task is cancelled.
     mutating func run() async {
         var last = ContinuousClock.now
@@ -36,7 +48,7 @@ struct LiveTable {
         let client = clients[shop.name] ?? ShopClient(shop)
         clients[shop.name] = client
         guard shop.isListening, let statistics = try? await client.statistics(timeout: .milliseconds(900)) else {
-            return column(shop.name, 10, left: true) + "  does not answer"
+            return column(shop.name, 10, left: true) + "  not responding"
         }
         let before = previous.updateValue(statistics, forKey: shop.name)
         let cache = statistics.cache

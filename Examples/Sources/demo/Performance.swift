@@ -39,12 +39,13 @@ struct Performance: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { await shops.run() }
-            screen.say("Starting three instances over one database …")
+            screen.say("Starting three instances that share one database …")
             _ = try await shops.start(3)
             let formed = try await shops.untilOneCluster(timeout: .seconds(60))
-            screen.say("They are one cluster after \(decimal(formed.milliseconds, 0)) ms. Traffic: \(requestsPerSecond) requests/s.")
+            screen.say("Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Background traffic: \(requestsPerSecond) requests/s.")
             let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
-            screen.say("Watch them in a browser: \(pages.joined(separator: "  "))")
+            screen.say("Admin pages: \(pages.joined(separator: "  "))")
+            screen.say(LiveTable.legend)
 
             group.addTask {
                 var table = LiveTable(shops: shops, screen: screen)

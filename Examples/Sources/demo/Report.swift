@@ -47,7 +47,16 @@ final class Report: Sendable {
         screen.say("")
         screen.say("Summary: \(results.count - failed) of \(results.count) checks passed")
         for result in results { screen.say(Self.line(result)) }
+        screen.say("")
+        screen.say(Self.failedColumnNote)
     }
+
+    /// Explains why the table can show failed requests even though every check passes.
+    private static let failedColumnNote = """
+        The table's "failed" column counts background requests, not checks, so it can be above zero when every check passes.
+        Checks (d), (e) and (f) fail if a background request fails on an instance that stays up. The others count only their own requests.
+        Background failures are expected in (g), for uncached products, and in (h), for requests to the paused instance.
+        """
 
     private static func line(_ result: CheckResult) -> String {
         "\(result.passed ? "passed" : "FAILED") (\(result.check)) \(result.name): \(result.detail)"

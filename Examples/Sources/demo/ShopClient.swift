@@ -9,7 +9,7 @@ struct UnexpectedAnswer: Error, CustomStringConvertible {
     var request: String
     var status: Int
     var text: String
-    var description: String { "\(request) was answered with \(status): \(text.prefix(200))" }
+    var description: String { "\(request) returned status \(status): \(text.prefix(200))" }
 }
 
 /// A client for one shop's HTTP API. It opens a single connection on demand and must be used by only one task at a time.

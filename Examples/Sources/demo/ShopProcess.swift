@@ -14,7 +14,7 @@ final class ShopProcess: Sendable {
         var name: String
         var status: String
         var log: String
-        var description: String { "\(name) ended while it was needed (\(status)); its log is \(log)" }
+        var description: String { "\(name) exited unexpectedly (\(status)); see \(log)" }
     }
 
     /// The settings that all shops of a run share.

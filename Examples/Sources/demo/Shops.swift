@@ -91,13 +91,13 @@ final class Shops: Sendable {
         var wanted: Int
         var seen: String
         var timeout: Duration
-        var description: String { "\(name) should see \(wanted) members, but sees \(seen) after \(timeout)" }
+        var description: String { "\(name) did not see \(wanted) members within \(timeout); last status: \(seen)" }
     }
 
     private static func wait(for shop: ShopProcess, members: Int, ready: Bool, timeout: Duration) async throws {
         let deadline = ContinuousClock.now + timeout
         let client = ShopClient(shop)
-        var seen = "nothing"
+        var seen = "no response"
         while ContinuousClock.now < deadline {
             do {
                 let statistics = try await client.statistics()

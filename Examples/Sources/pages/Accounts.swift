@@ -10,7 +10,7 @@ struct Accounts<Storage: PersistDriver>: Sendable {
         // curl -c jar -b jar -X POST 'localhost:8080/login?name=Ada'
         router.post("login") { request, _ in
             guard let name = request.uri.queryParameters["name"] else {
-                throw HTTPError(.badRequest, message: "Say who you are: /login?name=Ada")
+                throw HTTPError(.badRequest, message: "Missing name. Use /login?name=Ada")
             }
             // The session ID has 256 random bits, so it cannot be guessed.
             let id = (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 36) }.joined(separator: "-")

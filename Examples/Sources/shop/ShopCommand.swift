@@ -13,11 +13,13 @@ import UnixSignals
 struct ShopCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shop",
-        abstract: "One instance of a web shop whose instances are each other's cache.",
+        abstract: "Runs one instance of a web shop whose instances share a distributed cache.",
         discussion: """
-            Every option but --exit-with-parent can be given as an environment variable instead, for example SHOP_PEER_PORT for --peer-port; \
-            the option wins.
-            Prints 'listening http=HOST:PORT peer=HOST:PORT' when it answers, and ' admin=HOST:PORT' if it has an admin page. SIGTERM and SIGINT stop it gracefully.
+            Every option except --exit-with-parent can also be set with an environment variable, such as SHOP_PEER_PORT for --peer-port. \
+            The option takes precedence.
+
+            Once it accepts requests, the shop prints 'listening http=HOST:PORT peer=HOST:PORT', followed by ' admin=HOST:PORT' if the \
+            admin page is enabled. SIGTERM and SIGINT stop it gracefully.
             """)
 
     @OptionGroup var options: ShopOptions

@@ -31,11 +31,11 @@ struct ProductBody: Decodable {
 
     func product(id: Int) throws -> Product {
         if let bodyID = self.id, bodyID != id {
-            throw HTTPError(.badRequest, message: "The path says product \(id), the body says \(bodyID).")
+            throw HTTPError(.badRequest, message: "The product ID in the path (\(id)) does not match the ID in the body (\(bodyID)).")
         }
-        guard (1...200).contains(name.utf8.count) else { throw HTTPError(.badRequest, message: "name must have 1 to 200 bytes.") }
-        guard category.utf8.count <= 200 else { throw HTTPError(.badRequest, message: "category must have at most 200 bytes.") }
-        guard description.utf8.count <= 10_000 else { throw HTTPError(.badRequest, message: "description must have at most 10000 bytes.") }
+        guard (1...200).contains(name.utf8.count) else { throw HTTPError(.badRequest, message: "name must be 1 to 200 bytes long.") }
+        guard category.utf8.count <= 200 else { throw HTTPError(.badRequest, message: "category must be at most 200 bytes.") }
+        guard description.utf8.count <= 10_000 else { throw HTTPError(.badRequest, message: "description must be at most 10000 bytes.") }
         guard priceCents >= 0 else { throw HTTPError(.badRequest, message: "priceCents is \(priceCents); it must not be negative.") }
         guard stock >= 0 else { throw HTTPError(.badRequest, message: "stock is \(stock); it must not be negative.") }
         return Product(

@@ -50,11 +50,11 @@ struct ShopRoutes: Sendable {
     /// Returns the requested products in request order, skipping those that do not exist.
     private func getMany(_ request: Request) async throws -> [Product] {
         guard let text = request.uri.queryParameters["ids"], !text.isEmpty else {
-            throw HTTPError(.badRequest, message: "Say which products: /products?ids=1,2,3.")
+            throw HTTPError(.badRequest, message: "Missing ids. Use /products?ids=1,2,3.")
         }
         let ids = try text.split(separator: ",", omittingEmptySubsequences: false).map { try productID(String($0)) }
         guard ids.count <= Self.idsPerRequestMax else {
-            throw HTTPError(.badRequest, message: "\(ids.count) ids are too many; at most \(Self.idsPerRequestMax) fit in one request.")
+            throw HTTPError(.badRequest, message: "Too many IDs (\(ids.count)). The limit is \(Self.idsPerRequestMax) per request.")
         }
         let found = try await products.getMany(ids)
         return ids.compactMap { found[$0] }
@@ -115,7 +115,7 @@ struct ShopRoutes: Sendable {
     private func ready() async -> EditedResponse<String> {
         guard peer.readiness.isReady else { return EditedResponse(status: .serviceUnavailable, response: "the cache peer is not ready\n") }
         guard await store.isReachable() else {
-            return EditedResponse(status: .serviceUnavailable, response: "the database does not answer\n")
+            return EditedResponse(status: .serviceUnavailable, response: "the database is unreachable\n")
         }
         return EditedResponse(status: .ok, response: "ready\n")
     }
@@ -123,7 +123,7 @@ struct ShopRoutes: Sendable {
     private func queries(_ request: Request) throws -> ShopQueries {
         let first = try productID(request.uri.queryParameters["first"].map(String.init) ?? "1")
         let last = try productID(request.uri.queryParameters["last"].map(String.init) ?? "\(Product.idMax)")
-        guard first <= last else { throw HTTPError(.badRequest, message: "first=\(first) is above last=\(last).") }
+        guard first <= last else { throw HTTPError(.badRequest, message: "first=\(first) is greater than last=\(last).") }
         return ShopQueries(byProduct: store.queryCounts(in: first...last))
     }
 
@@ -133,7 +133,8 @@ struct ShopRoutes: Sendable {
 
     private func productID(_ text: String) throws -> Int {
         guard let id = Int(text), (1...Product.idMax).contains(id) else {
-            throw HTTPError(.badRequest, message: "'\(text.prefix(40))' is no product id; write a number from 1 to \(Product.idMax).")
+            throw HTTPError(
+                .badRequest, message: "'\(text.prefix(40))' is not a valid product ID. Use a number from 1 to \(Product.idMax).")
         }
         return id
     }

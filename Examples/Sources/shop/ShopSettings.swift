@@ -36,7 +36,7 @@ struct ShopSettings {
 
 /// The command-line options. A missing option falls back to its environment variable and then to its default.
 struct ShopOptions: ParsableArguments {
-    @Option(help: "Address for HTTP and for the cache peer. (default: 127.0.0.1)")
+    @Option(help: "Address that the HTTP server and the cache peer listen on. (default: 127.0.0.1)")
     var host: String?
 
     @Option(help: "HTTP port; 0 lets the system choose one. (default: 8080)")
@@ -45,49 +45,49 @@ struct ShopOptions: ParsableArguments {
     @Option(help: "Port of the cache peer; 0 lets the system choose one. (default: 7600)")
     var peerPort: Int?
 
-    @Option(help: "Port of the cache's admin page, on this machine alone; 0 lets the system choose one. (default: none)")
+    @Option(help: "Port of the cache's admin page, on loopback only; 0 lets the system choose one. (default: none)")
     var adminPort: Int?
 
-    @Option(help: "What the admin page calls this instance, at most 64 bytes. (default: its address)")
+    @Option(help: "Name of this instance on the admin page, at most 64 bytes. (default: its address)")
     var name: String?
 
-    @Option(help: "Peers to ask for the cluster, comma separated: 127.0.0.1:7600,127.0.0.1:7601. (default: none)")
+    @Option(help: "Comma-separated seed peers, such as 127.0.0.1:7600,127.0.0.1:7601. (default: none)")
     var peers: String?
 
     @Option(
         help:
-            "Name that has the address of every instance, and the port of their peers, instead of --peers: shop-peers:7600. (default: none)"
+            "DNS name of all instances and their peer port, such as shop-peers:7600. Replaces --peers. (default: none)"
     )
     var dns: String?
 
-    @Option(help: "SQLite file; created with its products when missing. (default: shop.sqlite)")
+    @Option(help: "SQLite file. If it is missing, it is created with sample products. (default: shop.sqlite)")
     var database: String?
 
-    @Option(help: "Products to create the database with, 1...1000000. (default: 20000)")
+    @Option(help: "Number of products in a new database, 1...1000000. (default: 20000)")
     var products: Int?
 
-    @Option(help: "Name of the cluster; peers of another one are refused. (default: shop)")
+    @Option(help: "Cluster name. Peers of other clusters are rejected. (default: shop)")
     var cluster: String?
 
-    @Option(help: "Secret of 16 bytes or more that all peers share; SHOP_SECRET keeps it out of the process list. (default: none)")
+    @Option(help: "Shared secret of at least 16 bytes. Use SHOP_SECRET to keep it out of the process list. (default: none)")
     var secret: String?
 
-    @Option(name: .customLong("memory-mb"), help: "Memory of the cache in MiB. (default: 64)")
+    @Option(name: .customLong("memory-mb"), help: "Cache memory limit in MiB. (default: 64)")
     var memoryMB: Int?
 
-    @Option(name: .customLong("query-delay-ms"), help: "Milliseconds that every database query takes longer, 0...60000. (default: 3)")
+    @Option(name: .customLong("query-delay-ms"), help: "Delay added to every database query, in milliseconds, 0...60000. (default: 3)")
     var queryDelayMS: Int?
 
     @Option(help: "trace, debug, info, notice, warning, error or critical. (default: info)")
     var logLevel: String?
 
-    @Flag(help: "Stop when standard input ends, as it does when the parent process dies.")
+    @Flag(help: "Stop when standard input closes, which happens when the parent process exits.")
     var exitWithParent = false
 
     func resolved() throws -> ShopSettings {
         let level = try setting(logLevel, "SHOP_LOG_LEVEL", default: "info")
         guard let logLevel = Logger.Level(rawValue: level) else {
-            throw ValidationError("'\(level)' is no log level; write trace, debug, info, notice, warning, error or critical.")
+            throw ValidationError("'\(level)' is not a valid log level. Use trace, debug, info, notice, warning, error or critical.")
         }
         let secret = try setting(secret, "SHOP_SECRET", default: "")
         let adminPort = try number(adminPort, "--admin-port", "SHOP_ADMIN_PORT", default: -1, in: -1...65_535)
@@ -113,7 +113,7 @@ struct ShopOptions: ParsableArguments {
         if let colon = dns.lastIndex(of: ":"), let port = Int(dns[dns.index(after: colon)...]) {
             return .dns(String(dns[..<colon]), port: port)
         }
-        guard dns.isEmpty else { throw ValidationError("--dns (SHOP_DNS) is '\(dns)'; write a name and a port, such as shop-peers:7600.") }
+        guard dns.isEmpty else { throw ValidationError("--dns (SHOP_DNS) is '\(dns)'. Use a name and a port, such as shop-peers:7600.") }
         let peers = try setting(peers, "SHOP_PEERS", default: "").split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
         return peers.isEmpty ? .none : .peers(peers)
     }
@@ -121,14 +121,14 @@ struct ShopOptions: ParsableArguments {
     private func setting<Value: LosslessStringConvertible>(_ option: Value?, _ variable: String, default: Value) throws -> Value {
         if let option { return option }
         guard let text = ProcessInfo.processInfo.environment[variable] else { return `default` }
-        guard let value = Value(text) else { throw ValidationError("\(variable) is '\(text)'; write a number such as \(`default`).") }
+        guard let value = Value(text) else { throw ValidationError("\(variable) is '\(text)'. Use a number such as \(`default`).") }
         return value
     }
 
     private func number(_ option: Int?, _ flag: String, _ variable: String, default: Int, in range: ClosedRange<Int>) throws -> Int {
         let value = try setting(option, variable, default: `default`)
         guard range.contains(value) else {
-            throw ValidationError("\(flag) (\(variable)) is \(value); write \(range.lowerBound)...\(range.upperBound).")
+            throw ValidationError("\(flag) (\(variable)) must be in \(range.lowerBound)...\(range.upperBound), not \(value).")
         }
         return value
     }
