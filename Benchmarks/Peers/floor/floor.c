@@ -52,7 +52,7 @@ static void connectPair(int ends[2]) {
 
 static void *readAnswers(void *connection) {
     while (receive(*(int *)connection)) sem_post(&answered);
-    check(0, "the answering process ended");
+    check(0, "the server process exited");
     return NULL;
 }
 

@@ -5,8 +5,8 @@ import ArgumentParser
 struct Bench: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "peercache-bench",
-        abstract: "Measures PeerCache, side by side with its peers, in the same run.",
-        discussion: "Only ratios taken in one run count: subject and baseline take turns, and the median of the pair ratios is reported.",
+        abstract: "Benchmarks PeerCache against other systems in the same run.",
+        discussion: "Compare only ratios from the same run. PeerCache and the baseline alternate, and the median ratio is reported.",
         subcommands: [
             ClusterCommand.self, LoadCommand.self,
             NearCommand.self, StoreCommand.self, RpcCommand.self, ManyCommand.self, ValuesCommand.self, CodecsCommand.self,

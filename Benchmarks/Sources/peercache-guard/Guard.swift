@@ -11,7 +11,7 @@ import PeerCache
 @main
 struct Guard: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "peercache-guard", abstract: "Counts allocations per operation, and fails when there are more than allowed.")
+        commandName: "peercache-guard", abstract: "Counts allocations per operation, and fails if any count exceeds its limit.")
 
     private struct Path {
         var name: String
@@ -22,7 +22,7 @@ struct Guard: AsyncParsableCommand {
     private static let rounds = 5, operations = 2_000
 
     func run() async throws {
-        guard peercache_process_allocations() >= 0 else { return print("allocations cannot be counted here") }
+        guard peercache_process_allocations() >= 0 else { return print("allocation counting is not available on this platform") }
         let groups = [MultiThreadedEventLoopGroup(numberOfThreads: 1), MultiThreadedEventLoopGroup(numberOfThreads: 1)]
         let server = try Self.peer(groups[0], seeds: [])
         try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -35,8 +35,8 @@ struct Guard: AsyncParsableCommand {
                 if case .failure(let error) = result, !(error is CancellationError) { throw error }
             }
             for path in paths {
-                let verdict = path.counted > path.allowed ? "MORE THAN ALLOWED" : "ok"
-                print("\(path.name): \(path.counted) allocations, allowed \(path.allowed): \(verdict)")
+                let verdict = path.counted > path.allowed ? "OVER LIMIT" : "ok"
+                print("\(path.name): \(path.counted) allocations, limit \(path.allowed): \(verdict)")
             }
             if paths.contains(where: { $0.counted > $0.allowed }) { throw ExitCode.failure }
         }
@@ -57,7 +57,7 @@ struct Guard: AsyncParsableCommand {
             if let own = peer.snapshot().members.first { return own.address }
             try await Task.sleep(for: .milliseconds(10))
         }
-        throw ValidationError("the peer does not listen")
+        throw ValidationError("the peer did not start listening")
     }
 
     private static func measure(client: CachePeer, server: CachePeer, served loop: any EventLoop) async throws -> [Path] {
@@ -81,7 +81,9 @@ struct Guard: AsyncParsableCommand {
         var paths: [Path] = []
         paths.append(Path(name: "near hit", allowed: 0, counted: try await least { for _ in 0..<operations { _ = near.peek(mine) } }))
         paths.append(
-            Path(name: "own-store hit", allowed: 4.5, counted: try await least { for _ in 0..<operations { _ = try await far.get(mine) } }))
+            Path(
+                name: "local store hit", allowed: 4.5, counted: try await least { for _ in 0..<operations { _ = try await far.get(mine) } })
+        )
         var (served, total) = (Double.infinity, Double.infinity)
         for _ in 0..<rounds {
             let (before, beforeServed) = (peercache_process_allocations(), try await loop.submit { peercache_thread_allocations() }.get())

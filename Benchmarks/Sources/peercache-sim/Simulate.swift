@@ -8,24 +8,25 @@ import Synchronization
 struct Simulate: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "peercache-sim",
-        abstract: "Runs random histories of caches on virtual time, and checks each.",
+        abstract: "Runs random cache histories in virtual time and checks each one.",
         discussion: """
-            Stores, voters, reads, writes and the wire codec are the library's own; losses, delays, crashes, splits, evictions and the order of \
-            all events come from the seed. Histories of strict caches must be linearizable but for misses; fast caches are checked while peers \
-            join, leave and crash. A failure prints the command that repeats it. The last line and the exit status tell.
+            The simulation uses the library's real stores, voters, reads, writes and wire codec. The seed determines message loss, \
+            delays, crashes, partitions, evictions and the order of all events. Histories of strict caches must be linearizable, except \
+            for misses. Primary-backup caches are checked while peers join, leave and crash. A failure prints the command that \
+            reproduces it. The last line and the exit status give the overall result.
 
-            With --mutant the library makes a mistake, and it is a failure when no seed finds it.
+            --mutant injects a known bug into the library. The run then fails if no seed detects the bug.
             """)
 
     @Option(help: "The first seed.") var seed: UInt64 = 1
     @Option(help: "Seeds.") var count: UInt64 = 20_000
-    @Option(help: "Seeds of a long run; instead of --count.") var nightly: UInt64?
-    @Option(help: "End earlier after so many minutes.") var minutes: UInt64?
-    @Option(help: "One profile instead of all in turn: \(HistoryRun.profiles.joined(separator: ", ")).") var profile: String?
-    @Option(help: "A mistake: \(HistoryRun.mutants.joined(separator: ", ")).") var mutant: String?
-    @Option(help: "Threads; all cores unless given.") var threads: Int?
-    @Flag(help: "Print what happens, on one thread.") var trace = false
-    @Flag(help: "Print a hash of all that happened, to be compared with another process.") var hash = false
+    @Option(help: "Number of seeds for a long run. Overrides --count.") var nightly: UInt64?
+    @Option(help: "Stop early after this many minutes.") var minutes: UInt64?
+    @Option(help: "Run only this profile: \(HistoryRun.profiles.joined(separator: ", ")).") var profile: String?
+    @Option(help: "The bug to inject: \(HistoryRun.mutants.joined(separator: ", ")).") var mutant: String?
+    @Option(help: "Number of threads. Defaults to the number of cores.") var threads: Int?
+    @Flag(help: "Print every event. Uses one thread.") var trace = false
+    @Flag(help: "Print a hash of all events, for comparison with another process.") var hash = false
 
     /// The number of seeds that a second process runs again to check determinism.
     private static let comparedMax: UInt64 = 50
@@ -38,8 +39,8 @@ struct Simulate: ParsableCommand {
         guard total >= 1, seed <= .max - total, threads ?? 1 >= 1, minutes ?? 1 >= 1 else {
             throw ValidationError("--count, --nightly, --minutes and --threads must be positive")
         }
-        if let profile, !HistoryRun.profiles.contains(profile) { throw ValidationError("no profile \(profile)") }
-        if let mutant, !HistoryRun.mutants.contains(mutant) { throw ValidationError("no mutant \(mutant)") }
+        if let profile, !HistoryRun.profiles.contains(profile) { throw ValidationError("unknown profile \(profile)") }
+        if let mutant, !HistoryRun.mutants.contains(mutant) { throw ValidationError("unknown mutant \(mutant)") }
     }
 
     private struct Sums {
@@ -119,12 +120,12 @@ struct Simulate: ParsableCommand {
         var failures: [String] = []
         if sums.failures > 0 { failures.append("\(sums.failures) failed") }
         if profile == nil, total >= Self.enough, sums.runs >= Int(clamping: Self.enough) {
-            failures += sums.order.filter { sums.counters[$0] == 0 }.map { "never: \($0)" }
+            failures += sums.order.filter { sums.counters[$0] == 0 }.map { "never exercised: \($0)" }
         }
         if try hashOfAnotherProcess(runs: sums.runs) != String(sums.hash, radix: 16) {
-            failures.append("another process ran the same seeds otherwise")
+            failures.append("a second process produced different results for the same seeds")
         }
-        print("\(sums.runs) histories in \(seconds) s: \(failures.isEmpty ? "all right" : failures.joined(separator: "; "))")
+        print("\(sums.runs) histories in \(seconds) s: \(failures.isEmpty ? "all passed" : failures.joined(separator: "; "))")
         if !failures.isEmpty { throw ExitCode.failure }
     }
 

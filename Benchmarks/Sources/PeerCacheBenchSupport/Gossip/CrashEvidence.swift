@@ -71,7 +71,7 @@ struct CrashEvidence {
         }
         return [
             GossipFigure("crash.16.paused-third.p99", withPaused.seconds(atPercent: 99), "s", bar: 1, basis: "\(rounds) crashes"),
-            GossipFigure("crash.16.third-killed.p99", third.seconds(atPercent: 99), "s", bar: 2, basis: "\(rounds) times 5"),
+            GossipFigure("crash.16.third-killed.p99", third.seconds(atPercent: 99), "s", bar: 2, basis: "\(rounds) rounds of 5 crashes"),
         ]
     }
 

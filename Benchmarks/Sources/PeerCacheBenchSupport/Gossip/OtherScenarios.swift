@@ -87,7 +87,7 @@ struct OtherScenarios {
             GossipFigure("other.16.rolling.seen", seen, "s", bar: 1, basis: "6 restarts at the same address"),
             GossipFigure("other.16.rolling.wrong", Double(wrong), "verdicts", bar: 0, basis: "16 restarts"),
             GossipFigure("other.16.rolling.ghosts", Double(ghosts), "members", bar: 0, basis: "16 restarts"),
-            GossipFigure("other.16.rolling.merges", Double(merges), "violations", bar: 0, basis: "5 strangers"),
+            GossipFigure("other.16.rolling.merges", Double(merges), "violations", bar: 0, basis: "5 peers from another cluster"),
         ]
     }
 
@@ -120,8 +120,8 @@ struct OtherScenarios {
         }
         let suspicions = Double(cluster.counts.suspected - suspected)
         return [
-            GossipFigure("other.\(size).leave.seen", slowest, "s", bar: 1, basis: "\(rounds) leave"),
-            GossipFigure("other.\(size).leave.suspicions", suspicions, "suspicions", bar: 0, basis: "\(rounds) leave"),
+            GossipFigure("other.\(size).leave.seen", slowest, "s", bar: 1, basis: "\(rounds) graceful leaves"),
+            GossipFigure("other.\(size).leave.suspicions", suspicions, "suspicions", bar: 0, basis: "\(rounds) graceful leaves"),
         ]
     }
 
@@ -136,7 +136,7 @@ struct OtherScenarios {
         return [
             GossipFigure("other.1000.join.real", joining / .seconds(1), "s", basis: "starts within 10 s, then 30 s"),
             GossipFigure("other.1000.minute.real", minute / .seconds(1), "s", bar: 60, basis: "one thread"),
-            GossipFigure("other.1000.input.real", each, "µs", basis: "\(handled) inputs, with all that is simulated"),
+            GossipFigure("other.1000.input.real", each, "µs", basis: "\(handled) inputs, including simulation overhead"),
         ]
     }
 }

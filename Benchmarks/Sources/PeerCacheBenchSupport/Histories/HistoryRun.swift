@@ -76,11 +76,11 @@ public struct HistoryRun: Sendable {
                 ("fast hits", figures.hits), ("fast loads", figures.loads), ("forwarded reads", figures.warm),
                 ("joins", figures.joins), ("leaves", figures.leaves), ("fast crashes", figures.crashes), ("fast splits", figures.splits),
                 ("pauses", figures.pauses), ("lapsed leases", figures.lapses),
-                ("fast losses", figures.losses), ("repairs", figures.repairs), ("moves in surges", figures.surges),
-                ("newcomers apart", figures.apart), ("checks of all copies", figures.checks),
-                ("increments", figures.counted), ("increments that came second", figures.overtaken),
-                ("tag removals", figures.tagRemovals), ("loads that failed", figures.failedLoads), ("expired hits", figures.expiredHits),
-                ("session reads", figures.sessionReads), ("writes apart", figures.writesApart), ("fast evictions", figures.evictions),
+                ("fast losses", figures.losses), ("repairs", figures.repairs), ("concurrent joins and leaves", figures.surges),
+                ("isolated joins", figures.apart), ("replica checks", figures.checks),
+                ("increments", figures.counted), ("increment conflicts", figures.overtaken),
+                ("tag removals", figures.tagRemovals), ("failed loads", figures.failedLoads), ("expired hits", figures.expiredHits),
+                ("session reads", figures.sessionReads), ("isolated writes", figures.writesApart), ("fast evictions", figures.evictions),
             ]
             return
         }

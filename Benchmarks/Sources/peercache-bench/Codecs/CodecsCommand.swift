@@ -7,12 +7,12 @@ import PeerCache
 struct CodecsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "codecs",
-        abstract: "Bytes that a value takes with each codec, and the time to encode and to decode it, beside JSON.",
+        abstract: "Measures the encoded size and the encoding and decoding time of each codec, compared with JSON.",
         discussion: "user: seven fields. product: a page with twelve reviews. rows: a list of 100 records of five fields.")
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of all codecs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 0.2
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per codec. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 0.2
 
     func validate() throws {
         guard rounds >= 1, seconds > 0 else { throw ValidationError("--rounds and --seconds must be positive") }

@@ -20,24 +20,25 @@ struct CopiesVariant {
 struct CopiesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "copies",
-        abstract: "Sets of keys that another process owns with 1 to 3 copies, acknowledged by 1 or 2 holders, next to Redis SET.",
+        abstract: "Measures remote sets with 1 to 3 copies and 1 or 2 acknowledgements, compared with Redis SET.",
         discussion: """
-            Three processes on loopback: copies.C.A has C copies, and a set returns when A holders have stored it. 2.2 is a strict cache, as \
-            are all whose readFrom and ackedBy together exceed the copies; the others are fast. redis SET has no replica; where two \
-            acknowledge, also SET and then WAIT 1 with one replica.
+            Runs three processes on loopback. In copies.C.A, the cache has C copies, and a set returns once A replicas have stored it. \
+            2.2 is a strict cache, like any cache whose readFrom plus ackedBy exceeds its copies. The others are primary-backup caches. \
+            The baseline is Redis SET without a replica. With two acknowledgements, SET followed by WAIT 1 with one replica is measured \
+            too.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
     @Option(help: "Concurrent callers, separated by commas.") var callers = "50"
-    @Option(help: "Bytes of a value.") var valueBytes = 100
+    @Option(help: "Value size in bytes.") var valueBytes = 100
     @Option(help: "Keys.") var keys = 10_000
-    @Flag(help: "Without Redis.") var noPeers = false
+    @Flag(help: "Skip the comparison with Redis.") var noPeers = false
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, keys >= 1, valueBytes >= 0 else {
-            throw ValidationError("--rounds, --seconds and --keys must be positive, --value-bytes not negative")
+            throw ValidationError("--rounds, --seconds and --keys must be positive, and --value-bytes must not be negative")
         }
         _ = try positiveNumbers(callers, "--callers")
     }

@@ -7,24 +7,30 @@ import Synchronization
 struct DeployCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "deploy",
-        abstract: "Restarts, kills and adds processes under load: loader calls, hit ratio, latency.",
+        abstract: "Measures loader calls, hit ratio and latency while processes are restarted, killed and added under load.",
         discussion: """
-            Processes on loopback hold the keys; this process holds none and reads all of them at random. `rolling`: each process in turn \
-            gets SIGTERM, and a new one starts; the next one goes when everybody is ready. `hasty`: the same with SIGKILL and without \
-            waiting, for comparison. `kill`: one of them is killed. `join`: one more starts. `second`: a second one starts beside a lone one. \
-            Loads are per cent of the keys held, for `join` and `second` of those that move; `drop` is how far the hit ratio of the worst second lies below one.
+            Processes on loopback store the keys. This process stores none and reads all of them at random.
+
+            `rolling` sends SIGTERM to each process in turn, starts a replacement, and waits until all are ready. `hasty` does the same \
+            with SIGKILL and without waiting, for comparison. `kill` kills one process. `join` adds one. `second` adds a second process \
+            to a single one.
+
+            Loads are a percentage of the stored keys or, for `join` and `second`, of the keys that move. `drop` is how far the hit \
+            ratio of the worst second falls below 100 %.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Rounds; the figures are medians.") var rounds = 1
-    @Option(help: "Processes that hold keys.") var peers = 5
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Number of rounds. Results are medians.") var rounds = 1
+    @Option(help: "Number of processes that store keys.") var peers = 5
     @Option(help: "Keys.") var keys = 100_000
     @Option(help: "Reads per second.") var rate = 5_000
-    @Option(help: "Of rolling,hasty,kill,join,second.") var parts = "rolling,hasty,kill,join,second"
+    @Option(help: "Scenarios to run: any of rolling,hasty,kill,join,second.") var parts = "rolling,hasty,kill,join,second"
     @OptionGroup var cluster: DeployCluster
 
     func validate() throws {
-        guard peers >= 3, keys >= 1, rate >= 100, rounds >= 1 else { throw ValidationError("--peers 3, --keys 1, --rate 100 at least") }
+        guard peers >= 3, keys >= 1, rate >= 100, rounds >= 1 else {
+            throw ValidationError("--peers must be at least 3, --rate at least 100, and --keys and --rounds at least 1")
+        }
     }
 
     func run() async throws {

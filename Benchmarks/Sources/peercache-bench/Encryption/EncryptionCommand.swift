@@ -5,17 +5,17 @@ import NIOCore
 struct EncryptionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "encryption",
-        abstract: "Gets and sets of another peer's keys with a shared secret, next to the same without one.",
+        abstract: "Measures remote gets and sets with and without a shared secret.",
         discussion: """
-            Two clusters on loopback, each of this process and another one, take turns. With a secret every frame is encrypted with \
-            AES-256-GCM; the others send plain ones.
+            Alternates between two clusters on loopback, each made up of this process and one other. The cluster with a secret encrypts \
+            every frame with AES-256-GCM. The other sends plaintext.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of each; the figures are medians.") var rounds = 9
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per cluster. Results are medians.") var rounds = 9
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
     @Option(help: "Concurrent callers, separated by commas.") var callers = "1,50"
-    @Option(help: "Bytes of a value, separated by commas.") var valueBytes = "100,10000"
+    @Option(help: "Value sizes in bytes, separated by commas.") var valueBytes = "100,10000"
     @Option(help: "Keys.") var keys = 10_000
 
     func validate() throws {

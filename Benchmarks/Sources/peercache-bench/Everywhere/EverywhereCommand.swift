@@ -7,23 +7,25 @@ import Synchronization
 struct EverywhereCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "everywhere",
-        abstract: "Reads a field of a value that every instance has, and reloads such values until all processes have them.",
+        abstract: "Measures reading a value that is replicated to every instance, and how long a reload takes to reach all of them.",
         discussion: """
-            field: nanoseconds to read a Bool of a structure with five strings and a dictionary, beside the same behind a Mutex, and behind an atomic \
-            pointer to an object that is never freed. reload: of a text, or of records, in a cluster of processes that share this machine's cores; encode \
-            and decode are the codec's part of it, once in the process that loads and once in each of the others.
+            field: nanoseconds to read a Bool from a struct with five strings and a dictionary. The baselines are the same struct behind \
+            a Mutex, and behind an atomic pointer to an object that is never freed.
+
+            reload: the time to reload a text or a list of records in a cluster whose processes share this machine's cores. encode and \
+            decode are the codec's share of that time. The loading process encodes once, and every other process decodes once.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Processes of the cluster.") var members = 10
-    @Option(help: "Bytes of the values, separated by commas.") var sizes = "1000,1000000"
-    @Option(help: "Reloads of each value; the figures are medians.") var rounds = 15
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Number of processes in the cluster.") var members = 10
+    @Option(help: "Value sizes in bytes, separated by commas.") var sizes = "1000,1000000"
+    @Option(help: "Reloads per value. Results are medians.") var rounds = 15
 
     private var chosenSizes: [Int] { sizes.split(separator: ",").compactMap { Int($0) } }
 
     func validate() throws {
         guard members >= 1, rounds >= 1, chosenSizes.allSatisfy({ 1...2_000_000 ~= $0 }), !chosenSizes.isEmpty else {
-            throw ValidationError("--members and --rounds must be positive, --sizes 1...2000000")
+            throw ValidationError("--members and --rounds must be positive, and --sizes must be in 1...2000000")
         }
     }
 

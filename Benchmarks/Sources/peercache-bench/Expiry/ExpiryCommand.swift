@@ -6,20 +6,22 @@ import PeerCacheBenchSupport
 struct ExpiryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "expiry",
-        abstract: "A million entries due in one second while threads read.",
+        abstract: "Measures read latency while a million entries expire within one second.",
         discussion: """
-            Latencies of single copies, each with one reading of the clock in it, from the first entry due to four seconds later, next to \
-            those of the same threads just before. Upkeep has a thread of its own, so that there are more threads than cores, and drops what \
-            a running peer would: --drops-max entries ten times a second. memory: from the last entry due until none is left; 24: never.
+            Times individual reads that copy a value, from the first expiry until four seconds later. Each sample includes one clock \
+            read. The baseline is the same threads just before the first expiry. Maintenance runs on its own thread, so there are more \
+            threads than cores. Like a running peer, it removes up to --drops-max entries ten times a second.
+
+            memory: seconds from the last expiry until all entries are removed. 24 means that this never happened.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Rounds; the figures are medians.") var rounds = 5
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Number of rounds. Results are medians.") var rounds = 5
     @Option(help: "Entries.") var entries = 1_000_000
-    @Option(help: "Bytes of their values; keys have 17.") var valueBytes = 100
-    @Option(help: "Threads that read.") var threads = 2
-    @Option(help: "Entries that upkeep may drop at a time. 100,000: as a running peer does.") var dropsMax = 100_000
-    @Option(help: "Seconds for filling.") var fillSeconds = 8
+    @Option(help: "Value size in bytes. Keys are 17 bytes.") var valueBytes = 100
+    @Option(help: "Number of reader threads.") var threads = 2
+    @Option(help: "Maximum entries removed per maintenance pass. A running peer uses 100,000.") var dropsMax = 100_000
+    @Option(help: "Seconds allowed for filling the store.") var fillSeconds = 8
     @Option(help: "Eviction policies, separated by commas.") var policies = StoreSubject.Policy.lru.rawValue
 
     func validate() throws {
@@ -65,11 +67,11 @@ struct ExpiryCommand: AsyncParsableCommand {
         let value = Workload.value(bytes: valueBytes)
         for (number, key) in keys[0].all.enumerated() {
             let now = Clock.milliseconds, due = firstDue + UInt64(number % 1000)
-            guard due > now else { throw ValidationError("filling took too long: raise --fill-seconds") }
+            guard due > now else { throw ValidationError("filling took too long; increase --fill-seconds") }
             _ = value.withUnsafeBytes { store.set(key, $0, ttl: .milliseconds(due - now), milliseconds: now) }
         }
         guard store.usage.entries == entries, Clock.milliseconds + 2500 < firstDue else {
-            throw ValidationError("filling took too long: raise --fill-seconds")
+            throw ValidationError("filling took too long; increase --fill-seconds")
         }
 
         let isOver = StopSign(), upkeep = UpkeepThread(store, dropsMax: dropsMax, isOver: isOver)

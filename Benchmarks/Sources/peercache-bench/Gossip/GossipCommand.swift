@@ -6,24 +6,26 @@ import PeerCacheBenchSupport
 struct GossipCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "gossip",
-        abstract: "Failure detection against its bars, on virtual time.",
+        abstract: "Measures failure detection in virtual time and compares it with its targets.",
         discussion: """
-            Metrics: table, members, loss, profile (p: standard; f: fast), how messages travel. All but "real" figures are the same on every machine for one seed.
+            A metric name consists of the table, the member count, the packet loss, the profile (p for standard, f for fast) and the \
+            transport. For a given seed, all results except the "real" ones are the same on every machine.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Flag(help: "Small clusters, few crashes: seconds, for CI.") var quick = false
-    @Flag(help: "Profile P on streams alone.") var alone = false
-    @Flag(help: "Fail when a bar is missed.") var strict = false
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Flag(help: "Use small clusters and few crashes, so that the run takes seconds. Intended for CI.") var quick = false
+    @Flag(help: "Run only the standard profile over streams.") var alone = false
+    @Flag(help: "Fail if a target is missed.") var strict = false
     @Option(help: "Tables, separated by commas.") var tables = GossipOptions.Table.allCases.map(\.rawValue).joined(separator: ",")
-    @Option(help: "Sizes of clusters: 3, 16, 128, 1000.") var sizes: String?
-    @Option(help: "Losses in percent: 0, 5, 30.") var losses: String?
+    @Option(help: "Cluster sizes: 3, 16, 128, 1000.") var sizes: String?
+    @Option(help: "Packet loss in percent: 0, 5, 30.") var losses: String?
     @Option(help: "Crashes per row.") var crashes: Int?
-    @Option(help: "Virtual hours without failures; 1: 100 h up to 16 members, 10 h at 128, 1 h at 1,000.") var hours: Double?
+    @Option(help: "Scales the failure-free virtual time. 1 means 100 h for up to 16 members, 10 h for 128, and 1 h for 1,000.") var hours:
+        Double?
     @Option(help: "Live peers whose connections are reset, per row.") var resets: Int?
-    @Option(help: "Random scenarios.") var scenarios: Int?
-    @Option(help: "Rows that run at once; figures in real time are right with 1.") var threads = 1
-    @Option(help: "Of all rows.") var seed: UInt64 = 1
+    @Option(help: "Number of random scenarios.") var scenarios: Int?
+    @Option(help: "Rows to run concurrently. Real-time results are only accurate with 1.") var threads = 1
+    @Option(help: "Random seed for all rows.") var seed: UInt64 = 1
 
     func validate() throws { _ = try options() }
 
@@ -49,7 +51,7 @@ struct GossipCommand: AsyncParsableCommand {
 
     private func numbers(_ text: String) throws -> [Int] {
         try text.split(separator: ",").map { word in
-            guard let number = Int(word), number >= 0 else { throw ValidationError("\(word) is no number") }
+            guard let number = Int(word), number >= 0 else { throw ValidationError("\(word) is not a valid number") }
             return number
         }
     }
@@ -78,11 +80,11 @@ struct GossipCommand: AsyncParsableCommand {
                     metric: figure.metric, value: value, unit: figure.unit, bar: figure.bar, met: figure.isMet, basis: figure.basis)
                 write(Report.encoded(line))
             } else {
-                let bar = figure.bar.map { "bar \($0), \(figure.isMet == true ? "met" : "missed")" } ?? "no bar"
+                let bar = figure.bar.map { "target \($0), \(figure.isMet == true ? "met" : "missed")" } ?? "no target"
                 write("\(figure.metric)  \(value) \(figure.unit)  \(bar)  (\(figure.basis))")
             }
         }
-        Report.progress("\(missed) bars missed")
+        Report.progress("\(missed) targets missed")
         if strict, missed > 0 { throw ExitCode.failure }
     }
 }

@@ -6,11 +6,11 @@ import PeerCache
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster",
-        abstract: "Peers in this process under a load of gets and sets: throughput, latencies, and where reads were answered.",
+        abstract: "Runs gets and sets against peers in this process, and reports throughput, latency and where reads were served.",
         discussion: """
-            Callers are spread over the peers, so that most gets ask another peer. A key that is not there is loaded by its owner, at no \
-            cost. Near copies are off unless --near is given. reads.*: per cent of gets by who answered; loader: those that waited for it. \
-            One line of progress a second goes to standard error.
+            Callers are spread across the peers, so most gets go to another peer. The owner loads a missing key at no cost. The near \
+            cache is off unless you pass --near. reads.* is the percentage of gets by source, where loader means gets that waited for \
+            the loader. Progress is written to standard error once per second.
             """)
 
     @Option(help: "Peers.") var peers = 3
@@ -32,7 +32,7 @@ struct ClusterCommand: AsyncParsableCommand {
         let value = options.value
         let cluster = try await LocalCluster(peers: peers, loops: options.loops, settings) { _ in value }
         let load = try options.load(cluster.peers.map(\.cache))
-        Report.progress("\(peers) peers run; \(options.callers) callers")
+        Report.progress("\(peers) peers running; \(options.callers) callers")
         if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, says: false) }
         let before = ReadShares(cluster.peers), loadsBefore = cluster.loaderCalls.total
         let result = await load.run(callers: options.callers, seconds: options.seconds, says: true)
@@ -43,6 +43,6 @@ struct ClusterCommand: AsyncParsableCommand {
         measurements.add("cluster.loads", Double(loads), "calls")
         await cluster.stop()
         Report.write(measurements, asJSON: options.json)
-        if let failure = result.failure { Report.progress("\(result.failed) operations failed, one of them with: \(failure)") }
+        if let failure = result.failure { Report.progress("\(result.failed) operations failed, for example: \(failure)") }
     }
 }

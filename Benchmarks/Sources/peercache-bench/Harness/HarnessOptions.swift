@@ -4,17 +4,17 @@ import NIOCore
 
 /// The options of the commands that run a mix of gets and sets against a cluster.
 struct HarnessOptions: ParsableArguments {
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Concurrent callers, spread over the peers that call.") var callers = 50
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Concurrent callers, spread across the calling peers.") var callers = 50
     @Option(help: "Share of operations that are gets, 0...1; the others are sets.") var readRatio = 0.95
-    @Option(help: "Bytes of a value.") var valueSize = 100
+    @Option(help: "Value size in bytes.") var valueSize = 100
     @Option(help: "Keys.") var keys = 100_000
-    @Option(help: "Exponent of Zipf's law by which keys are chosen; 0: all equally often.") var zipf = 0.99
-    @Option(help: "Seconds that are measured.") var seconds = 10.0
-    @Option(help: "Seconds before them that are not.") var warmup = 2.0
+    @Option(help: "Zipf exponent for key popularity. 0 is uniform.") var zipf = 0.99
+    @Option(help: "Measurement duration in seconds.") var seconds = 10.0
+    @Option(help: "Warm-up duration in seconds.") var warmup = 2.0
     @Option(help: "Event loops for all connections of this process.") var loops = 1
     @Option(help: "Seed of the key sequence.") var seed: UInt64 = 1
-    @Flag(help: "Keep near copies, for a second, as applications do by default; then most gets of popular keys never leave the process.")
+    @Flag(help: "Enable the near cache with its default lifetime of one second, so that most gets of popular keys stay local.")
     var near = false
 
     func validate() throws {
@@ -29,7 +29,7 @@ struct HarnessOptions: ParsableArguments {
     }
 
     func check(_ isValid: Bool, _ option: String, _ value: String, _ allowed: String) throws {
-        if !isValid { throw ValidationError("\(option) \(value) is not allowed: use \(allowed)") }
+        if !isValid { throw ValidationError("\(option) \(value) is out of range; use \(allowed)") }
     }
 
     var value: ByteBuffer { ByteBuffer(bytes: Workload.value(bytes: valueSize)) }

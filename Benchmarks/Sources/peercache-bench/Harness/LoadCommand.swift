@@ -7,17 +7,18 @@ import PeerCache
 struct LoadCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "load",
-        abstract: "Puts a load of gets and sets on a running cluster, as an observer: a client that holds nothing.",
+        abstract: "Runs gets and sets against a running cluster as an observer, which is a client that stores no keys.",
         discussion: """
-            The cluster's peers must have registered a cache for it, of strings and byte buffers: \
-            peer.cache("bench", key: String.self, value: ByteBuffer.self). Its keys are key:0000000000000 and so on; they are overwritten. \
-            Without --no-fill all keys are set first. Nothing is loaded here: a key that the cluster neither has nor can load is absent.
+            The cluster's peers must have registered a cache with string keys and byte buffer values: peer.cache("bench", key: \
+            String.self, value: ByteBuffer.self). The benchmark overwrites the keys key:0000000000000 and so on. It sets all keys first \
+            unless you pass --no-fill. This process has no loader, so a key that the cluster neither stores nor can load counts as \
+            absent.
             """)
 
-    @Option(help: "A peer's address as host:port; several times for several. The others are found through it.") var target: [String] = []
+    @Option(help: "A seed peer's address as host:port. Can be repeated. The other peers are discovered.") var target: [String] = []
     @Option(help: "The cluster's name.") var cluster: String
     @Option(help: "The cache's name.") var cache = "bench"
-    @Option(help: "The cluster's shared secret; better in the environment variable \(BenchPeer.secretVariable). Neither: no security.")
+    @Option(help: "The cluster's shared secret. Prefer setting \(BenchPeer.secretVariable). Without either, security is off.")
     var secret: String?
     @Flag(help: "Do not set the keys first.") var noFill = false
     @OptionGroup var options: HarnessOptions
@@ -30,7 +31,7 @@ struct LoadCommand: AsyncParsableCommand {
         for address in target {
             let port = address.split(separator: ":").last.flatMap { UInt16($0) }
             guard address.contains(":"), let port, port > 0 else {
-                throw ValidationError("--target \(address) is not allowed: use host:port, an IPv6 address in brackets")
+                throw ValidationError("--target \(address) is invalid; use host:port, with an IPv6 address in brackets")
             }
         }
     }
@@ -61,8 +62,8 @@ struct LoadCommand: AsyncParsableCommand {
             }
         } catch is ValidationError {
             throw ValidationError(
-                "no peer of cluster \"\(cluster)\" answered at \(target.joined(separator: ", ")) within \(Self.patienceSeconds) s: "
-                    + "are the address, --cluster and the secret right?")
+                "no peer of cluster \"\(cluster)\" responded at \(target.joined(separator: ", ")) within \(Self.patienceSeconds) s: "
+                    + "check the address, --cluster and the secret")
         }
         try await Task.sleep(for: .seconds(1))  // Allow time to discover all peers.
         // Use a set to check that the peers have registered the cache, because a get would only report a miss.
@@ -71,7 +72,7 @@ struct LoadCommand: AsyncParsableCommand {
                 where error.code == .incompatibleCache
             { throw ValidationError("cache \"\(cache)\" cannot be used: \(error.message)") }
         }
-        Report.progress("\(observer.peer.snapshot().memberCount) peers hold the keys; \(options.callers) callers")
+        Report.progress("\(observer.peer.snapshot().memberCount) peers store the keys; \(options.callers) callers")
     }
 
     private func measure(_ observer: BenchPeer) async throws {
@@ -84,6 +85,6 @@ struct LoadCommand: AsyncParsableCommand {
         measurements.add("load", result)
         ReadShares([observer]).add(since: before, "load", into: &measurements)
         Report.write(measurements, asJSON: options.json)
-        if let failure = result.failure { Report.progress("\(result.failed) operations failed, one of them with: \(failure)") }
+        if let failure = result.failure { Report.progress("\(result.failed) operations failed, for example: \(failure)") }
     }
 }

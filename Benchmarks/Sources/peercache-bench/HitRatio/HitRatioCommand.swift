@@ -6,18 +6,22 @@ import PeerCacheBenchSupport
 struct HitRatioCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hit-ratio",
-        abstract: "Hit ratios of the eviction policies on recorded traces, and what they cost in the store.",
+        abstract: "Measures the hit ratio of each eviction policy on recorded traces, and its cost in the store.",
         discussion: """
-            A request is a get, and on a miss a fill. First the policies run alone, with the request's size. Capacities are in entries, for \
-            traces named *-sizes in bytes. The other column is the best of LRU, S3-FIFO and a W-TinyLFU of three LRU lists. Then stores \
-            with room for an eighth of the keys, of 1,000 bytes each, take turns: nanoseconds for a request, by the processor's time. Needs \
-            the zstd command. W-TinyLFU depends on hashes: take several seeds and compare the medians.
+            Each request is a get, followed by a fill on a miss. First, the policies run on their own, using each request's size. \
+            Capacities are in entries, or in bytes for traces named *-sizes. The baseline is the best of LRU, S3-FIFO and a W-TinyLFU \
+            with three LRU lists.
+
+            Then the policies alternate in real stores that fit an eighth of the keys at 1,000 bytes each. These results are nanoseconds \
+            of CPU time per request.
+
+            Requires the zstd command. W-TinyLFU depends on the hash seed, so use several seeds and compare the medians.
             """)
 
     @Option(help: "Directory of NAME.bin.zst files.") var traces: String
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Runs of each policy with other hashes, and turns of each store.") var seeds = 3
-    @Option(help: "Only traces whose names begin so.") var only = ""
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Number of hash seeds per policy, and of rounds per store.") var seeds = 3
+    @Option(help: "Run only the traces whose names have this prefix.") var only = ""
 
     func validate() throws {
         guard seeds >= 1 else { throw ValidationError("--seeds must be positive") }

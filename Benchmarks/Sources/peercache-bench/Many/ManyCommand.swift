@@ -6,24 +6,26 @@ import PeerCache
 struct ManyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "many",
-        abstract: "getMany of keys that one other peer owns, next to redis-benchmark's MGET of as many in one connection.",
+        abstract: "Measures getMany for keys that one other peer owns, compared with redis-benchmark's MGET of as many keys.",
         discussion: """
-            keys: keys per second of all callers together. A caller has one call under way; ours share one connection, redis-benchmark has one \
-            per caller. A call of ours has keys that follow each other in the list, from a random one on; one of redis-benchmark random ones.
+            keys: keys per second across all callers. Each caller has one call in flight. PeerCache's callers share one connection, \
+            while redis-benchmark opens one per caller. PeerCache reads consecutive keys from a random offset, while redis-benchmark \
+            reads random keys.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
-    @Option(help: "Keys of a call, separated by commas.") var sizes = "10,100"
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
+    @Option(help: "Keys per call, separated by commas.") var sizes = "10,100"
     @Option(help: "Concurrent callers, separated by commas.") var callers = "1,8,32"
-    @Option(help: "Bytes of a value.") var valueBytes = 100
+    @Option(help: "Value size in bytes.") var valueBytes = 100
     @Option(help: "Keys.") var keys = 10_000
-    @Flag(help: "Without Redis.") var noPeers = false
+    @Flag(help: "Skip the comparison with Redis.") var noPeers = false
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, valueBytes >= 0, keys >= 1, try positiveNumbers(sizes, "--sizes").max() ?? 0 <= keys else {
-            throw ValidationError("--rounds and --seconds must be positive, --value-bytes not negative, no size above --keys")
+            throw ValidationError(
+                "--rounds and --seconds must be positive, --value-bytes must not be negative, and no size may exceed --keys")
         }
         _ = try positiveNumbers(callers, "--callers")
     }
@@ -61,7 +63,7 @@ struct ManyCommand: AsyncParsableCommand {
         let theirs = try redis.map { RivalResult(name: "redis MGET", load: try $0.run(command, clients: callers, seconds: seconds)) }
         let cache = load.cache
         let ours = try await load.repeated(callers: callers, round: round) { keys in
-            guard try await cache.getMany(keys.next(size)).count == size else { throw ValidationError("filled keys had no value") }
+            guard try await cache.getMany(keys.next(size)).count == size else { throw ValidationError("preloaded keys were not found") }
         }.result
         let name = "many.\(size).\(callers)", rivals = theirs.map { [$0] } ?? []
         measurements.add("\(name).keys", ours.throughput * Double(size), "1/s", against: rivals) { $0.throughput * Double(size) }

@@ -6,21 +6,21 @@ import Synchronization
 struct MembersCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "members",
-        abstract: "Kills one of 16 processes and waits until all others know, next to hashicorp/memberlist.",
+        abstract: "Measures how long 16 processes take to detect that one was killed, compared with hashicorp/memberlist.",
         discussion: """
-            Seconds from SIGKILL until a survivor says that the process is dead: the median survivor and the last one. Processes are on \
-            loopback; memberlist has its LAN defaults. Each round starts and ends a cluster of each kind.
+            Reports the seconds from SIGKILL until the median survivor and the last survivor declare the process dead. The processes run \
+            on loopback, and memberlist uses its LAN defaults. Each round starts and stops one cluster of each kind.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Rounds of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Processes of a cluster.") var members = 16
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Number of processes per cluster.") var members = 16
     @Option(help: "Processes killed one after another in a round.") var kills = 3
-    @Flag(help: "Without memberlist.") var noPeers = false
+    @Flag(help: "Skip the comparison with memberlist.") var noPeers = false
 
     func validate() throws {
         guard rounds >= 1, kills >= 1, members > kills + 1 else {
-            throw ValidationError("--rounds and --kills must be positive, --members above --kills + 1")
+            throw ValidationError("--rounds and --kills must be positive, and --members must exceed --kills + 1")
         }
     }
 
@@ -28,7 +28,7 @@ struct MembersCommand: AsyncParsableCommand {
         Machine.write(peers: noPeers ? [:] : PeerProgram.versions, asJSON: json)
         let other = PeerProgram.folder + "/memberlist-peer"
         let hasOther = !noPeers && FileManager.default.fileExists(atPath: other)
-        if !noPeers, !hasOther { Report.progress("memberlist is not built (Benchmarks/Peers/build): no comparison") }
+        if !noPeers, !hasOther { Report.progress("memberlist is not built; skipping the comparison. Run Benchmarks/Peers/build.") }
         var measurements = Measurements()
         for round in 1...rounds {
             Report.progress("round \(round) of \(rounds)")
@@ -60,7 +60,7 @@ struct MembersCommand: AsyncParsableCommand {
             let victim = alive.remove(at: (kill * 5 + 1) % alive.count)
             let begin = Date().timeIntervalSince1970
             victim.kill()
-            try wait("the survivors know") { alive.allSatisfy { $0.timeOfDeath(of: victim.name) != nil } }
+            try wait("the survivors detect the failure") { alive.allSatisfy { $0.timeOfDeath(of: victim.name) != nil } }
             return alive.compactMap { $0.timeOfDeath(of: victim.name) }.map { $0 - begin }.sorted()
         }
     }
@@ -68,7 +68,7 @@ struct MembersCommand: AsyncParsableCommand {
     private func wait(_ what: String, _ condition: () -> Bool) throws {
         let end = Clock.nanoseconds + 60_000_000_000
         while !condition() {
-            guard Clock.nanoseconds < end else { throw ValidationError("\(what): not within 60 s") }
+            guard Clock.nanoseconds < end else { throw ValidationError("timed out after 60 s waiting until \(what)") }
             usleep(5000)
         }
     }

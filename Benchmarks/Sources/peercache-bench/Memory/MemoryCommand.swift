@@ -6,19 +6,24 @@ import PeerCacheBenchSupport
 struct MemoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "memory",
-        abstract: "Memory of the byte store per entry, next to redis-server and memcached; the limit under churn and when it is halved.",
+        abstract: "Measures the store's memory overhead against redis-server and memcached, and how well it keeps to its limit.",
         discussion: """
-            overhead: bytes per entry beyond key and value, by the system's own count and by the growth of its resident memory. churn: values \
-            of 16 bytes to 256 KiB whose mix changes three times, 20 times the limit in all. halved: the limit is halved while two threads \
-            read and write; ten seconds: not reached. Resident memory is the growth since before the store was made. Each part has a process of its own.
+            overhead: bytes per entry in addition to the key and value, both as the system reports them and by the growth of its \
+            resident memory.
+
+            churn: writes 20 times the limit in values of 16 bytes to 256 KiB, changing the size mix three times.
+
+            halved: halves the limit while two threads read and write. A result of ten seconds means that the new limit was not reached.
+
+            Resident memory is the growth since before the store was created. Each part runs in its own process.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
     @Option(help: "Parts, separated by commas.") var parts = MemoryPart.allCases.map(\.rawValue).joined(separator: ",")
     @OptionGroup var shape: MemoryShape
     @Option(help: "Eviction policies, separated by commas.") var policies = StoreSubject.Policy.lru.rawValue
-    @Flag(help: "Without other systems.") var noPeers = false
+    @Flag(help: "Skip the comparisons with other systems.") var noPeers = false
 
     func validate() throws {
         guard rounds >= 1 else { throw ValidationError("--rounds must be positive") }
@@ -28,7 +33,7 @@ struct MemoryCommand: AsyncParsableCommand {
     private var chosenParts: [MemoryPart] {
         get throws {
             try parts.split(separator: ",").map {
-                guard let part = MemoryPart(rawValue: String($0)) else { throw ValidationError("--parts: \"\($0)\" is not allowed") }
+                guard let part = MemoryPart(rawValue: String($0)) else { throw ValidationError("--parts: \"\($0)\" is not a valid value") }
                 return part
             }
         }
@@ -74,14 +79,14 @@ enum MemoryPart: String, CaseIterable, ExpressibleByArgument { case overhead, ch
 
 /// The sizes and limits that the memory experiments use.
 struct MemoryShape: ParsableArguments {
-    @Option(help: "Entries of which the overhead is measured.") var entries = 1_000_000
-    @Option(help: "Bytes of their values; keys have 17.") var valueBytes = 100
-    @Option(help: "Limit under churn, and before it is halved.") var limitMegabytes = 256
-    @Option(help: "What one sweep may give back, ten times a second. 32: as a running peer does.") var sweepMegabytes = 32
+    @Option(help: "Number of entries for the overhead measurement.") var entries = 1_000_000
+    @Option(help: "Value size in bytes. Keys are 17 bytes.") var valueBytes = 100
+    @Option(help: "Memory limit for the churn part, and the initial limit for the halved part.") var limitMegabytes = 256
+    @Option(help: "Maximum released per sweep, ten times a second. A running peer uses 32.") var sweepMegabytes = 32
 
     func validate() throws {
         guard entries >= 1, valueBytes >= 1, limitMegabytes >= 4, sweepMegabytes >= 1 else {
-            throw ValidationError("--entries, --value-bytes and --sweep-megabytes must be positive, --limit-megabytes at least 4")
+            throw ValidationError("--entries, --value-bytes and --sweep-megabytes must be positive, and --limit-megabytes at least 4")
         }
     }
 }

@@ -34,7 +34,7 @@ struct MemoryPartCommand: AsyncParsableCommand {
         var key = KeyWriter()
         for number in 0..<shape.entries { _ = value.withUnsafeBytes { store.set(key.write(number), $0, milliseconds: Clock.milliseconds) } }
         let resident = ResidentMemory.exact() - before, usage = store.usage
-        guard usage.entries == shape.entries else { throw ValidationError("the store did not keep all entries") }
+        guard usage.entries == shape.entries else { throw ValidationError("the store did not retain all entries") }
         func perEntry(_ bytes: Int) -> Double { Double(bytes) / Double(shape.entries) - Double(payload) }
         return [
             MemoryFigure(name: "counted", value: perEntry(usage.counted), unit: "bytes/entry"),

@@ -16,7 +16,7 @@ enum OtherServer: String, CaseIterable {
     /// Starts the server, fills it, measures its overhead and stops it. Returns nil if the server is not installed.
     func overhead(_ shape: MemoryShape) throws -> Overhead? {
         guard ChildProcess.output(of: self == .redis ? "redis-server" : "memcached", ["--version"]) != nil else {
-            Report.progress("\(rawValue) is not installed: no comparison")
+            Report.progress("\(rawValue) is not installed; skipping the comparison")
             return nil
         }
         let megabytes = max(64, (shape.entries * (shape.valueBytes + 400)) >> 20)

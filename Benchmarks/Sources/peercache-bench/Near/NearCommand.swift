@@ -5,12 +5,14 @@ import PeerCache
 struct NearCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "near",
-        abstract: "Near hits by peek, next to groupcache and Caffeine.",
+        abstract: "Measures near-cache hits with peek, compared with groupcache and Caffeine.",
         discussion: """
-            Nanoseconds per peek and thread of a running peer, through the public API. Keys are strings of 17 bytes and chosen by Zipf's law; \
-            each thread has its own strings and its own core. Values have 100 bytes: numbers without any reference, or one object with them, which each reader gets anew. \
-            Caffeine hands out a reference. groupcache keeps bytes: a view of them costs no copy; by its ProtoSink the application gets a \
-            decoded value, as from PeerCache and Caffeine, here the simplest message with 100 bytes.
+            Reports nanoseconds per peek and thread on a running peer, through the public API. Keys are 17-byte strings with a Zipf \
+            distribution. Each thread has its own strings and its own core. Values are 100 bytes: either a struct of numbers without \
+            references (plain) or a class instance with the same contents (object).
+
+            Caffeine returns a reference. groupcache stores bytes, so a view of them needs no copy. Its ProtoSink returns a decoded \
+            value, as PeerCache and Caffeine do. That case uses the simplest possible 100-byte message.
             """)
 
     @OptionGroup var options: ContestOptions
@@ -22,7 +24,7 @@ struct NearCommand: AsyncParsableCommand {
     private var chosenValues: [Kind] {
         get throws {
             try values.split(separator: ",").map {
-                guard let kind = Kind(rawValue: String($0)) else { throw ValidationError("--values: \"\($0)\" is not allowed") }
+                guard let kind = Kind(rawValue: String($0)) else { throw ValidationError("--values: \"\($0)\" is not a valid value") }
                 return kind
             }
         }

@@ -32,7 +32,7 @@ final class NearPeer<Value: Sendable>: Sendable {
         keys = workload.threads.map { _ in KeyStrings(count: workload.keyCount) }
         while peer.address == nil { try await Task.sleep(for: .milliseconds(5)) }
         for number in 0..<workload.keyCount { try await cache.set(keys[0].all[number], value(number)) }
-        guard peer.snapshot().nearEntries == workload.keyCount else { throw ValidationError("the near store did not keep all keys") }
+        guard peer.snapshot().nearEntries == workload.keyCount else { throw ValidationError("the near store did not retain all keys") }
     }
 
     /// The number of reads served from the near cache.

@@ -55,5 +55,5 @@ final class ObjectRun: NearRun {
 }
 
 private func checkNearHits(_ hits: UInt64, _ operations: UInt64) throws {
-    guard hits == operations else { throw ValidationError("of \(operations) peeks near copies answered \(hits)") }
+    guard hits == operations else { throw ValidationError("only \(hits) of \(operations) peeks hit the near cache") }
 }

@@ -8,20 +8,20 @@ import PeerCacheRedis
 struct RedisCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
-        abstract: "Commands at the Redis port of one peer, and of one of three peers that share the keys, next to a Redis.",
+        abstract: "Measures the Redis port of a single peer and of one peer in a three-peer cluster, compared with Redis.",
         discussion: """
-            redis-benchmark sends the same to both: 50 clients with one connection each. answering is the processor time of all servers for \
-            each command.
+            redis-benchmark sends the same load to both systems, from 50 clients with one connection each. The answering metric is the \
+            CPU time per command, summed over all servers.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
     @Option(help: "Numbers of peers, separated by commas.") var peers = "1,3"
     @Option(help: "Clients.") var clients = 50
-    @Option(help: "Bytes of a value.") var valueBytes = 100
+    @Option(help: "Value size in bytes.") var valueBytes = 100
     @Option(help: "Keys.") var keys = 10_000
-    @Option(help: "Event loops of each peer.") var loops = 1
+    @Option(help: "Event loops per peer.") var loops = 1
     @Option(help: "Only the commands whose name contains this.") var only = ""
 
     /// The name of each command in the results, and its redis-benchmark arguments.
@@ -33,7 +33,8 @@ struct RedisCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, clients >= 1, keys >= 1, valueBytes >= 0, loops >= 1 else {
-            throw ValidationError("--rounds, --seconds, --clients, --keys and --loops must be positive, --value-bytes not negative")
+            throw ValidationError(
+                "--rounds, --seconds, --clients, --keys and --loops must be positive, and --value-bytes must not be negative")
         }
         _ = try positiveNumbers(peers, "--peers")
     }

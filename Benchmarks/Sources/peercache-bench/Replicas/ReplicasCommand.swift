@@ -7,14 +7,14 @@ struct ReplicasCommand: ParsableCommand {
         commandName: "replicas",
         abstract: "Simulates deploys and crashes, and checks every read.",
         discussion: """
-            Each seed is a cluster of real stores and replica machines on virtual time, with 2,000 reads and writes while peers join, leave and \
-            crash. A read older than what was written before it began, holders that differ in the end, or work that never ends is a failure; \
-            its seed is printed and repeats it. The exit status tells.
+            Each seed runs a cluster of real stores and replication state machines in virtual time, with 2,000 reads and writes while \
+            peers join, leave and crash. A run fails if a read returns a value older than a write that preceded it, if replicas differ \
+            at the end, or if work never finishes. A failure prints the seed that reproduces it and causes a nonzero exit status.
             """)
 
     @Option(help: "The first seed.") var seed: UInt64 = 1
     @Option(help: "Seeds.") var count = 200
-    @Option(help: "End earlier after so many minutes.") var minutes = Int.max
+    @Option(help: "Stop early after this many minutes.") var minutes = Int.max
 
     func validate() throws {
         guard count >= 1, minutes >= 1, seed <= .max - UInt64(count) else {

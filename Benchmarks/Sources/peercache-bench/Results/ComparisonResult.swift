@@ -44,14 +44,14 @@ struct ComparisonResult {
                 all.append(ComparisonResult(heading: heading, lines: [String(line)]))
                 continue
             }
-            guard !all.isEmpty else { throw ValidationError("\(source): the first line begins no comparison") }
+            guard !all.isEmpty else { throw ValidationError("\(source): the first line is not a comparison heading") }
             all[all.count - 1].lines.append(String(line))
             if let machine = try? decoder.decode(MachineLine.self, from: data) {
                 all[all.count - 1].machine = machine.machine
             } else if let figure = try? decoder.decode(Figure.self, from: data) {
                 all[all.count - 1].figures.append(figure)
             } else {
-                throw ValidationError("\(source), line \(number + 1): neither a heading, nor a machine, nor a figure")
+                throw ValidationError("\(source), line \(number + 1): expected a heading, a machine description or a result")
             }
         }
         return all
@@ -66,7 +66,7 @@ struct ComparisonResult {
     }
 
     private var rows: [[String]] {
-        [["metric", "median", "min–max", "unit", "other", "median", "min–max", "ratio", "min–max", "bar"]]
+        [["metric", "median", "min–max", "unit", "other", "median", "min–max", "ratio", "min–max", "target"]]
             + figures.map { figure in
                 [
                     figure.metric, Report.text(figure.value), Report.spread(figure.min, figure.max), figure.unit, figure.peer ?? "",

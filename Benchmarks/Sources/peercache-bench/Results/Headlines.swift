@@ -26,7 +26,7 @@ enum Headlines {
         let url = URL(filePath: path)
         let page = try String(contentsOf: url, encoding: .utf8)
         guard let start = page.range(of: begin), let stop = page.range(of: end, range: start.upperBound..<page.endIndex) else {
-            throw ValidationError("\(path) has no line \(begin)or no line \(end) after it")
+            throw ValidationError("\(path) must contain the line \(begin)followed later by the line \(end)")
         }
         let text = "\n" + machines(all) + "\n" + table(all) + "\n"
         try page.replacingCharacters(in: start.upperBound..<stop.lowerBound, with: text).write(to: url, atomically: true, encoding: .utf8)
@@ -50,7 +50,7 @@ enum Headlines {
     }
 
     private static func table(_ all: [ComparisonResult]) -> String {
-        var shown = [["operation", "PeerCache", "compared with", "its figure", "ratio"]]
+        var shown = [["operation", "PeerCache", "compared with", "its result", "ratio"]]
         let figures = all.flatMap(\.figures)
         for row in rows {
             guard let figure = figures.first(where: { $0.metric == row.metric && (row.other == nil || $0.peer == row.other) }) else {

@@ -5,16 +5,16 @@ import Foundation
 struct ResultsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "report",
-        abstract: "Reads the JSON lines of comparisons from standard input; writes tables in Markdown, and prints those of the new ones.",
+        abstract: "Reads benchmark results as JSON lines from standard input, writes Markdown tables, and prints the new ones.",
         discussion: """
-            Each comparison begins with a line {"comparison": NAME, "question": TEXT, "command": TEXT, "date": TEXT, "commit": TEXT, \
-            "seconds": NUMBER}, then come those that its command printed. The file of results holds the same lines; comparisons that are in \
-            it already are replaced, others stay. Without input the pages are written anew from that file.
+            Each comparison starts with the line {"comparison": NAME, "question": TEXT, "command": TEXT, "date": TEXT, "commit": TEXT, \
+            "seconds": NUMBER}, followed by the output of its command. The results file has the same format. Comparisons in the input \
+            replace those with the same name in the file, and the rest are kept. With no input, the pages are regenerated from the file.
             """)
 
-    @Option(help: "File of JSON lines; made if it is missing.") var results: String
-    @Option(help: "File of Markdown to write.") var markdown: String
-    @Option(help: "Page whose table of chosen figures is written anew, between its two marks.") var readme: String?
+    @Option(help: "Results file in JSON lines format. It is created if it is missing.") var results: String
+    @Option(help: "Markdown file to write.") var markdown: String
+    @Option(help: "Page whose headline table is regenerated between its two marker comments.") var readme: String?
 
     func run() throws {
         let input = String(decoding: try FileHandle.standardInput.readToEnd() ?? Data(), as: UTF8.self)
@@ -39,13 +39,13 @@ struct ResultsCommand: ParsableCommand {
     }
 
     /// The section that starts with this heading is not generated, so it is preserved.
-    private static let keptHeading = "## Measured by single commands"
+    private static let keptHeading = "## Individual measurements"
 
     private static let introduction = """
         # Results
 
-        Written by `Benchmarks/run`, but for the last section; [README.md](README.md) says how to read the tables. \
-        [results.json](results.json) has the same as JSON lines.
+        `Benchmarks/run` generates this page, except for the last section. [README.md](README.md) explains how to read the tables. \
+        [results.json](results.json) has the same results as JSON lines.
 
 
         """

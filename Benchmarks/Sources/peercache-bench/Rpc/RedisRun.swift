@@ -21,7 +21,7 @@ final class RedisRun: Rival {
         guard ChildProcess.output(of: "\(system)-server", ["--version"]) != nil,
             ChildProcess.output(of: "\(system)-benchmark", ["--version"]) != nil
         else {
-            Report.progress("\(system)-server and \(system)-benchmark are not installed: no comparison")
+            Report.progress("\(system)-server and \(system)-benchmark are not installed; skipping the comparison")
             return nil
         }
         self.system = system
@@ -116,7 +116,7 @@ final class RedisRun: Rival {
         if isCluster { arguments.append("--cluster") }
         let processes = servers.map(\.processIdentifier), before = try Clock.processNanoseconds(of: processes)
         guard let csv = ChildProcess.output(of: "\(system)-benchmark", arguments + command), let result = Self.result(csv, requests) else {
-            throw ValidationError("\(system)-benchmark failed, or prints other columns than rps, p50, p95 and p99")
+            throw ValidationError("\(system)-benchmark failed, or did not print the columns rps, p50, p95 and p99")
         }
         return try result.answered(by: processes, since: before)
     }

@@ -5,40 +5,48 @@ import NIOCore
 struct RpcCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rpc",
-        abstract: "Operations on keys that another process owns, next to Redis, Valkey, memcached and groupcache, all on loopback.",
+        abstract: "Measures operations on remote keys over loopback, compared with Redis, Valkey, memcached and groupcache.",
         discussion: """
-            One process calls, others own the keys: two, or with --others 1 one, as a single server. Callers run \
-            on Swift's global executor, as tasks do by default, and on the event loops of the peer's group, where a call changes no thread. \
-            redis-benchmark and valkey-benchmark use the same number of clients, one connection each, no pipelining; their latencies are \
-            multiples of 8 µs. memcached is called by as many goroutines with a connection each; groupcache (gets only) by as many goroutines \
-            of a peer that keeps nothing itself, with as many idle connections as it wants. floor, beside gets of one caller: two processes \
-            in C that do nothing but send 100 bytes to and fro, where another thread waits than reads, as in a peer.
-            answering: processor time of the processes that own the keys, for each operation; of all figures it depends least on what else \
-            runs. With one caller the others show the scheduler: compare them with --pin, which binds all processes of all sides to the same \
-            cores.
+            One process makes the calls and two others own the keys. With --others 1, one process owns them all, like a single server. \
+            Callers run either on Swift's global executor, as tasks do by default, or on the peer's event loops, where a call needs no \
+            thread switch.
+
+            redis-benchmark and valkey-benchmark use the same number of clients, with one connection each and no pipelining. Their \
+            latencies are multiples of 8 µs. memcached is called by the same number of goroutines, with one connection each. groupcache \
+            (gets only) is called by the same number of goroutines in a peer that caches nothing itself and has no limit on idle \
+            connections.
+
+            floor is a lower bound for gets with one caller: two C processes that only exchange 100 bytes. As in a peer, one thread \
+            waits while another reads.
+
+            answering is the CPU time per operation of the processes that own the keys. It is the metric least affected by other load. \
+            With one caller, the other metrics mostly reflect the scheduler, so compare them with --pin, which binds the processes of \
+            all systems to the same cores.
             """)
 
     enum Security: String, CaseIterable, ExpressibleByArgument { case sharedSecret, insecure }
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
     @Option(help: "Seconds per operation, executor and number of callers.") var seconds = 2.0
     @Option(help: "Concurrent callers, separated by commas.") var callers = "1,50"
-    @Option(help: "Bytes of a value.") var valueBytes = 100
-    @Option(help: "Keys, none of them owned by the calling process.") var keys = 10_000
+    @Option(help: "Value size in bytes.") var valueBytes = 100
+    @Option(help: "Number of keys. The calling process owns none of them.") var keys = 10_000
     @Option(help: "Operations, separated by commas.") var operations = "get,set,remove"
     @Option(help: "Where callers run: global, eventLoop, or both separated by a comma.") var executor = "global,eventLoop"
-    @Option(help: "Event loops of each process.") var loops = 1
-    @Option(help: "How the processes trust each other.") var security = Security.sharedSecret
-    @Option(help: "Cores for all processes of both sides, as for taskset -c.") var pin: String?
-    @Option(help: "Other systems, of floor,redis,valkey,memcached,groupcache; none: alone.")
+    @Option(help: "Event loops per process.") var loops = 1
+    @Option(help: "Security mode between the processes.") var security = Security.sharedSecret
+    @Option(help: "Cores to pin all processes to, in the format of taskset -c.") var pin: String?
+    @Option(help: "Systems to compare with: any of floor,redis,valkey,memcached,groupcache, or none.")
     var against = "floor,redis,valkey,memcached,groupcache"
-    @Option(help: "Other processes, which share the keys.") var others = 2
-    @Flag(help: "A strict cache of 3 copies, 2 read, 2 acked, with two others; SET waits for a replica (WAIT 1).") var strict = false
+    @Option(help: "Number of other processes that own the keys.") var others = 2
+    @Flag(help: "Use a strict cache (copies 3, readFrom 2, ackedBy 2) with two other processes. Redis SET is followed by WAIT 1.")
+    var strict = false
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, loops >= 1, keys >= 1, others >= 1, valueBytes >= 0 else {
-            throw ValidationError("--rounds, --seconds, --loops, --others and --keys must be positive, --value-bytes not negative")
+            throw ValidationError(
+                "--rounds, --seconds, --loops, --others and --keys must be positive, and --value-bytes must not be negative")
         }
         _ = try (positiveNumbers(callers, "--callers"), chosenOperations, chosenExecutors, chosenRivals)
     }
@@ -79,7 +87,7 @@ struct RpcCommand: AsyncParsableCommand {
         do {
             let value = ByteBuffer(repeating: 0x78, count: valueBytes)
             try await cluster.fill(keys: keys, value: value)
-            Report.progress("filled; the other peers are processes \(cluster.processIdentifiers)")
+            Report.progress("keys preloaded; the other peers have process IDs \(cluster.processIdentifiers)")
             let load = cluster.load(value: value, seconds: seconds)
             for round in 1...rounds {
                 for callers in try positiveNumbers(callers, "--callers") {

@@ -28,7 +28,7 @@ struct RpcLoad: Sendable {
         switch operation {
         case .get:
             return try await repeated(callers: callers, on: executor, round: round) { keys in
-                guard try await cache.get(keys.next()) != nil else { throw ValidationError("a filled key had no value") }
+                guard try await cache.get(keys.next()) != nil else { throw ValidationError("a preloaded key was not found") }
             }
         case .set: return try await repeated(callers: callers, on: executor, round: round) { try await cache.set($0.next(), value) }
         case .remove: return try await repeated(callers: callers, on: executor, round: round) { try await cache.remove($0.next()) }

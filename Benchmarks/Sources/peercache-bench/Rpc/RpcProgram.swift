@@ -19,7 +19,7 @@ final class RpcProgram: Rival {
         guard FileManager.default.fileExists(atPath: program),
             system != .memcached || ChildProcess.output(of: "memcached", ["--version"]) != nil
         else {
-            Report.progress("\(system.rawValue): not installed, or Benchmarks/Peers/build did not run: no comparison")
+            Report.progress("\(system.rawValue) is not installed or built; skipping the comparison. Run Benchmarks/Peers/build.")
             return nil
         }
         self.system = system

@@ -9,12 +9,12 @@ import PeerCache
 struct ScrapeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "scrape",
-        abstract: "One request for /metrics, and one for the admin page: time, and processor time of the whole process.",
-        discussion: "All peers are in this process. What they do anyway is measured first and taken off the processor time.")
+        abstract: "Measures the latency and process CPU time of a request for /metrics and for the admin page.",
+        discussion: "All peers are in this process. Their idle CPU usage is measured first and subtracted.")
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Peers of the cluster.") var peers = 50
-    @Option(help: "Caches of the peer that is asked.") var caches = 100
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Number of peers in the cluster.") var peers = 50
+    @Option(help: "Number of caches on the scraped peer.") var caches = 100
     @Option(help: "Requests of each kind.") var requests = 30
 
     func run() async throws {

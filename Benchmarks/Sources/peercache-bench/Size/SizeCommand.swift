@@ -10,28 +10,33 @@ import PeerCacheBenchSupport
 struct SizeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "size",
-        abstract: "Gets in clusters of 1 to 16 peers in this process; what a quiet peer uses; time to place keys of up to 1,000 members.",
+        abstract: "Measures gets in in-process clusters of 1 to 16 peers, idle resource usage, and placement for up to 1,000 members.",
         discussion: """
-            get: callers spread over all peers, keys equally often. idle: of one peer of the largest cluster, when nobody calls: per cent of \
-            a core, each peer in a process of its own, and bytes sent on its connections, without headers of TCP and IP (TCP_INFO). \
-            placement: milliseconds to build what says who holds what, two copies. Gossip of up to 1,000 members: the command gossip.
+            get: callers are spread across all peers and choose keys uniformly.
+
+            idle: the usage of one peer in the largest cluster when there are no calls. CPU is a percentage of one core, measured with \
+            each peer in its own process. Bytes sent exclude TCP and IP headers (TCP_INFO).
+
+            placement: milliseconds to compute the placement with two copies.
+
+            To measure gossip with up to 1,000 members, use the gossip command.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
-    @Option(help: "Peers of a cluster, separated by commas.") var peers = "1,3,8,16"
-    @Option(help: "Members that are placed, separated by commas.") var placed = "3,16,128,1000"
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Number of rounds. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
+    @Option(help: "Cluster sizes, separated by commas.") var peers = "1,3,8,16"
+    @Option(help: "Member counts for the placement measurement, separated by commas.") var placed = "3,16,128,1000"
     @Option(help: "Concurrent callers.") var callers = 50
     @Option(help: "Keys.") var keys = 10_000
-    @Option(help: "Seconds without callers.") var idleSeconds = 10.0
+    @Option(help: "Duration of the idle measurement in seconds.") var idleSeconds = 10.0
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, callers >= 1, keys >= 1, idleSeconds > 0 else {
             throw ValidationError("all numbers must be positive")
         }
-        guard try positiveNumbers(peers, "--peers").max() ?? 0 <= 64 else { throw ValidationError("--peers: 64 at most") }
-        guard try positiveNumbers(placed, "--placed").max() ?? 0 <= 65_535 else { throw ValidationError("--placed: 65535 at most") }
+        guard try positiveNumbers(peers, "--peers").max() ?? 0 <= 64 else { throw ValidationError("--peers must be at most 64") }
+        guard try positiveNumbers(placed, "--placed").max() ?? 0 <= 65_535 else { throw ValidationError("--placed must be at most 65535") }
     }
 
     func run() async throws {
@@ -91,7 +96,7 @@ struct SizeCommand: AsyncParsableCommand {
 
     /// Measures the CPU use of idle peers. Each runs in its own process, because peers in one process would share wakeups.
     private func idle(_ count: Int, into measurements: inout Measurements) async throws {
-        Report.progress("size: \(count) quiet processes")
+        Report.progress("size: \(count) idle processes")
         var settings = BenchPeer.Settings()
         settings.secret = BenchPeer.randomSecret()
         settings.memoryMegabytes = 64

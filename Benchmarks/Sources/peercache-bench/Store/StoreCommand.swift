@@ -5,18 +5,20 @@ import PeerCacheBenchSupport
 struct StoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "store",
-        abstract: "Reads and writes of the byte store, next to groupcache, fastcache and Caffeine.",
+        abstract: "Measures reads and writes of the byte store, compared with groupcache, fastcache and Caffeine.",
         discussion: """
-            Nanoseconds per operation and thread. Keys have 17 bytes and are chosen by Zipf's law; each thread has its own key strings and \
-            its own core. A get copies the value out (Caffeine hands out a reference instead), everything is held. A set is of a key that \
-            is not held, in a cache that has room for a quarter of the keys, so that each evicts; groupcache has no set. The hostile \
-            operation reads 1,024 keys whose hashes without a seed all begin with the same 16 bits, next to as many ordinary ones.
+            Reports nanoseconds per operation and thread. Keys are 17 bytes with a Zipf distribution. Each thread has its own key \
+            strings and its own core.
+
+            Every get is a hit and copies the value out (Caffeine returns a reference instead). Every set writes an absent key to a \
+            cache that fits a quarter of the keys, so each set evicts an entry. groupcache has no set. The hostile operation reads 1,024 \
+            keys whose unseeded hashes share their first 16 bits, compared with as many ordinary keys.
             """)
 
     @OptionGroup var options: ContestOptions
     @Option(help: "Eviction policies, separated by commas.") var policies = StoreSubject.Policy.lru.rawValue
     @Option(help: "Operations, separated by commas: get, set, hostile.") var operations = "get,set,hostile"
-    @Option(help: "Keys that sets go round in.") var setKeys = 1_000_000
+    @Option(help: "Number of keys that sets cycle through.") var setKeys = 1_000_000
 
     func validate() throws { _ = try (chosenPolicies, chosenOperations) }
 
@@ -25,7 +27,7 @@ struct StoreCommand: AsyncParsableCommand {
         get throws {
             try operations.split(separator: ",").map {
                 guard let operation = Operation(rawValue: String($0)) else {
-                    throw ValidationError("--operations: \"\($0)\" is not allowed")
+                    throw ValidationError("--operations: \"\($0)\" is not a valid value")
                 }
                 return operation
             }

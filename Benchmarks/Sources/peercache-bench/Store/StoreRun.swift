@@ -34,7 +34,7 @@ final class StoreRun: @unchecked Sendable {
             value.withUnsafeBytes { store.set(numbers, of: keys[0].all, value: $0, milliseconds: Clock.milliseconds) }
         }
         guard failures == 0, mayEvict || store.usage.entries == workload.keyCount else {
-            throw ValidationError("the store did not keep all keys")
+            throw ValidationError("the store did not retain all keys")
         }
     }
 
@@ -58,7 +58,7 @@ extension StoreSubject.Policy {
     static func list(_ text: String) throws -> [StoreSubject.Policy] {
         try text.split(separator: ",").map {
             guard let policy = StoreSubject.Policy(rawValue: String($0)) else {
-                throw ValidationError("--policies: \"\($0)\" is not among \(allCases.map(\.rawValue))")
+                throw ValidationError("--policies: \"\($0)\" is not one of \(allCases.map(\.rawValue))")
             }
             return policy
         }

@@ -28,7 +28,7 @@ final class ChildProcess {
             if byte[byte.startIndex] == UInt8(ascii: "\n") { return String(decoding: line, as: UTF8.self) }
             line.append(byte)
         }
-        throw ValidationError("a child process ended before it was ready")
+        throw ValidationError("a child process exited before it was ready")
     }
 
     /// Blocks until the process prints a line, and decodes that line as JSON.

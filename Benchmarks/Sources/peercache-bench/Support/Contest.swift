@@ -3,21 +3,21 @@ import Foundation
 
 /// The options of the commands that compare the time per operation and thread.
 struct ContestOptions: ParsableArguments {
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 0.5
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 0.5
     @Option(help: "Numbers of keys, separated by commas.") var keys = "10000,1000000"
     @Option(help: "Numbers of threads, separated by commas.") var threads = "1,2"
-    @Option(help: "Exponent of Zipf's law by which keys are chosen.") var skew = 0.99
-    @Option(help: "Bytes of a value.") var valueBytes = 100
+    @Option(help: "Zipf exponent for key popularity.") var skew = 0.99
+    @Option(help: "Value size in bytes.") var valueBytes = 100
     @Option(help: "Seed of the key sequences.") var seed: UInt64 = 1
-    @Flag(help: "Count the CPU time of threads: for busy machines. What they wait for a lock or a core does not count then.")
+    @Flag(help: "Measure thread CPU time, which excludes waiting for a lock or a core. Use this on busy machines.")
     var cpuTime = false
-    @Flag(help: "Without other systems.") var noPeers = false
+    @Flag(help: "Skip the comparisons with other systems.") var noPeers = false
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, valueBytes >= 1, skew >= 0 else {
-            throw ValidationError("--rounds, --seconds and --value-bytes must be positive, --skew not negative")
+            throw ValidationError("--rounds, --seconds and --value-bytes must be positive, and --skew must not be negative")
         }
         guard try threadCounts.max() ?? 0 <= ProcessInfo.processInfo.activeProcessorCount else {
             throw ValidationError("--threads: each thread needs a core of its own")
@@ -30,7 +30,7 @@ struct ContestOptions: ParsableArguments {
 
     private func positive(_ text: String, _ option: String) throws -> [Int] {
         try text.split(separator: ",").map {
-            guard let number = Int($0), number > 0 else { throw ValidationError("\(option): \"\($0)\" is not allowed") }
+            guard let number = Int($0), number > 0 else { throw ValidationError("\(option): \"\($0)\" is not a valid value") }
             return number
         }
     }
@@ -46,7 +46,7 @@ struct ContestOptions: ParsableArguments {
         if noPeers { return [] }
         return try systems.compactMap { system in
             let program = try PeerProgram(system, workload, valueBytes: valueBytes, room: room)
-            if program == nil { Report.progress("\(system.rawValue) is not built (Benchmarks/Peers/build): no comparison") }
+            if program == nil { Report.progress("\(system.rawValue) is not built; skipping the comparison. Run Benchmarks/Peers/build.") }
             return program
         }
     }
@@ -74,7 +74,7 @@ struct Contest {
     ) async throws -> Double {
         let attempts = countsUsed ? 1 : 4
         let own = await quiet.measure(attempts: attempts) { await ours(threads) }
-        guard own.misses == 0 else { throw ValidationError("\(metric): \(own.misses) of \(own.operations) operations found nothing") }
+        guard own.misses == 0 else { throw ValidationError("\(metric): \(own.misses) of \(own.operations) operations missed") }
         let name = "\(metric).threads\(threads)"
         if others.isEmpty { measurements.add(name, own.mean(ofUsed: countsUsed), "ns") }
         for (program, operation) in others {

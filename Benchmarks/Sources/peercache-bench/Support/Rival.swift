@@ -50,7 +50,7 @@ func positiveNumbers(_ text: String, _ option: String) throws -> [Int] {
 /// Parses an option's comma-separated list, and throws if an element is invalid.
 func list<Element>(_ text: String, _ option: String, _ element: (String) -> Element?) throws -> [Element] {
     try text.split(separator: ",").map {
-        guard let element = element(String($0)) else { throw ValidationError("\(option): \"\($0)\" is not allowed") }
+        guard let element = element(String($0)) else { throw ValidationError("\(option): \"\($0)\" is not a valid value") }
         return element
     }
 }

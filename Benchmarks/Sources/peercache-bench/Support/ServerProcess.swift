@@ -41,7 +41,7 @@ final class ServerProcess: ListeningProcess {
             }
             usleep(20_000)
         }
-        throw ValidationError("\(command) does not listen")
+        throw ValidationError("\(command) did not start listening")
     }
 
     func stop() { shell.stop() }
@@ -76,7 +76,7 @@ struct TextConnection {
         }
         guard result == 0 else {
             end()
-            throw ValidationError("nothing listens at port \(port)")
+            throw ValidationError("nothing is listening on port \(port)")
         }
     }
 

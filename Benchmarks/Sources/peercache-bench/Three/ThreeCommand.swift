@@ -7,30 +7,34 @@ import PeerCache
 struct ThreeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "three",
-        abstract: "Three processes with all keys spread over them, next to a Redis Cluster of three masters on the same cores.",
+        abstract: "Measures three processes that share the keys, compared with a three-master Redis Cluster on the same cores.",
         discussion: """
-            observer: all callers in a fourth process that holds nothing, like redis-benchmark --cluster (one thread per master, one \
-            connection per client, no pipelining). embedded: a third of the callers in each of the three processes, as applications run \
-            peers; a third of the keys are their own. One copy of each key on both sides. Callers choose keys equally often. Callers are \
-            tasks on Swift's global executor. remove and DEL mostly meet keys that are gone already.
+            observer: all callers run in a fourth process that stores nothing, like redis-benchmark --cluster (one thread per master, \
+            one connection per client, no pipelining).
+
+            embedded: each of the three processes runs a third of the callers, as an application would, so a third of the keys are \
+            local.
+
+            Both systems store one copy of each key. Callers are tasks on Swift's global executor and choose keys uniformly. remove and \
+            DEL mostly find keys that have already been removed.
             """)
 
     enum Drivers: String { case observer, embedded }
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
-    @Option(help: "Concurrent callers in all, separated by commas.") var callers = "50,200"
-    @Option(help: "Bytes of a value.") var valueBytes = 100
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
+    @Option(help: "Total concurrent callers, separated by commas.") var callers = "50,200"
+    @Option(help: "Value size in bytes.") var valueBytes = 100
     @Option(help: "Keys.") var keys = 10_000
     @Option(help: "Operations, separated by commas.") var operations = "get,set,remove"
-    @Option(help: "Where callers are: observer, embedded, or both.") var drivers = "observer,embedded"
-    @Option(help: "Event loops of each process.") var loops = 1
-    @Flag(help: "Without Redis.") var noPeers = false
+    @Option(help: "Where callers run: observer, embedded, or both.") var drivers = "observer,embedded"
+    @Option(help: "Event loops per process.") var loops = 1
+    @Flag(help: "Skip the comparison with Redis.") var noPeers = false
 
     func validate() throws {
         guard rounds >= 1, seconds > 0, loops >= 1, keys >= 1, valueBytes >= 0 else {
-            throw ValidationError("--rounds, --seconds, --loops and --keys must be positive, --value-bytes not negative")
+            throw ValidationError("--rounds, --seconds, --loops and --keys must be positive, and --value-bytes must not be negative")
         }
         _ = try (positiveNumbers(callers, "--callers"), chosenOperations, chosenDrivers)
     }
@@ -107,7 +111,7 @@ struct ThreeCommand: AsyncParsableCommand {
             let answer = try child.answer(TimedLatencies.self)
             if all == nil { all = answer } else { all?.add(answer) }
         }
-        guard let all else { throw ValidationError("no process answered") }
+        guard let all else { throw ValidationError("no process responded") }
         return all.result
     }
 }

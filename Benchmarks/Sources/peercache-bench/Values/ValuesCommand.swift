@@ -7,25 +7,30 @@ import PeerCache
 struct ValuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "values",
-        abstract: "Gets of values of 100 bytes to 4 MiB that another process owns, and of small ones beside large ones, next to Redis.",
+        abstract: "Measures remote gets of 100 bytes to 4 MiB, and small gets during large ones, compared with Redis.",
         discussion: """
-            throughput: megabytes of values per second, 1 MB = 1,000,000 bytes. beside: one caller gets values of 100 bytes while others get \
-            the largest; for Redis, two redis-benchmarks at once. A latency of ours ends when the whole value is there, one of \
-            redis-benchmark when the first bytes of the answer are: of large values compare the throughput.
+            throughput: megabytes of values per second (1 MB = 1,000,000 bytes).
+
+            beside: one caller gets 100-byte values while others get the largest size. For Redis, two redis-benchmark processes run at \
+            once.
+
+            PeerCache's latency ends when the whole value has arrived, while redis-benchmark's ends at the first bytes of the response. \
+            For large values, compare throughput instead.
             """)
 
-    @Flag(help: "Print one JSON object per figure and line.") var json = false
-    @Option(help: "Turns of ours and theirs; the figures are medians.") var rounds = 5
-    @Option(help: "Seconds per figure and turn.") var seconds = 1.0
-    @Option(help: "Bytes of a value, separated by commas, ascending.") var sizes = "100,1024,16384,262144,4194304"
+    @Flag(help: "Print each result as one line of JSON.") var json = false
+    @Option(help: "Rounds per system. Results are medians.") var rounds = 5
+    @Option(help: "Seconds per measurement in each round.") var seconds = 1.0
+    @Option(help: "Value sizes in bytes, separated by commas, ascending.") var sizes = "100,1024,16384,262144,4194304"
     @Option(help: "Concurrent callers.") var callers = 8
-    @Option(help: "Callers that get the largest values beside the one that gets small ones.") var besides = 2
-    @Flag(help: "Without Redis.") var noPeers = false
+    @Option(help: "Callers that get the largest values while one caller gets small ones.") var besides = 2
+    @Flag(help: "Skip the comparison with Redis.") var noPeers = false
 
     func validate() throws {
         let sizes = try positiveNumbers(sizes, "--sizes")
         guard rounds >= 1, seconds > 0, 1...64 ~= callers, 1...64 ~= besides, sizes == sizes.sorted(), sizes.last ?? .max <= 8 << 20 else {
-            throw ValidationError("--rounds and --seconds must be positive, --callers and --besides 1...64, --sizes ascend up to 8388608")
+            throw ValidationError(
+                "--rounds and --seconds must be positive, --callers and --besides in 1...64, and --sizes ascending up to 8388608")
         }
     }
 
@@ -95,7 +100,7 @@ struct ValuesCommand: AsyncParsableCommand {
         let noise = try redis.endlessGets(clients: besides)
         defer { noise.kill() }
         let result = try redis.run(["GET", "small"], clients: 1, seconds: seconds)
-        guard noise.isRunning else { throw ValidationError("the redis-benchmark that gets large values ended too soon") }
+        guard noise.isRunning else { throw ValidationError("the redis-benchmark that gets large values exited too early") }
         return result
     }
 }
