@@ -8,25 +8,25 @@ extension ByteCache {
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let core = fastNow(key), !core.updateQueue.blocksRead(of: key) else { return nil }
         let began = ClusterClock.monotonicNanoseconds, key = core.key(key)
-        let answer = core.owner.read(key.hash, core.cluster.routing) {
-            var isWhole = false
-            let isHeld = key.withView { key in
+        let outcome = core.owner.read(key.hash, core.cluster.routing) {
+            var isComplete = false
+            let isCached = key.withView { key in
                 core.visitHeld(key, upTo: WireLimits.chunkBytes) { info, value in
-                    isWhole = value.byteCount == info.valueBytes
-                    if isWhole { value.withUnsafeBytes { body($0) } }
+                    isComplete = value.byteCount == info.valueBytes
+                    if isComplete { value.withUnsafeBytes { body($0) } }
                 }
             }
-            return isHeld ? isWhole : nil
+            return isCached ? isComplete : nil
         }
-        let isHeld: Bool
-        switch answer {
-        case .found(true): isHeld = true
-        case .absent: isHeld = false
+        let isCached: Bool
+        switch outcome {
+        case .found(true): isCached = true
+        case .absent: isCached = false
         case .found(false), .later, .takingOver, .refused: return nil
         }
-        core.count(key, isHeld ? .own : .absent)
+        core.count(key, isCached ? .own : .absent)
         core.metrics.operations.record(.get, since: began)
-        return isHeld
+        return isCached
     }
 
     /// Stores a value. Returns false if nothing was changed and the caller must use ``set(_:_:ttl:)``.
@@ -68,8 +68,8 @@ extension ByteCache {
                     value, ttl: found?.ttlMilliseconds.map(Duration.init(milliseconds:)), isFill: false, tags: found?.tags ?? .empty)
             }
             if case .value(let value, _, _, _) = content, value.readableBytes > core.cluster.valueBytesMax { return nil }
-            let look = Look(found: found, guardStamp: found?.stamp ?? guardStamp)
-            switch owner.writeNow(KeyOwner.Write(content: content, look: look), to: key).step {
+            let current = Look(found: found, guardStamp: found?.stamp ?? guardStamp)
+            switch owner.writeNow(KeyOwner.Write(content: content, look: current), to: key).step {
             case .copy, .superseded:
                 if case .remove = change { core.counters.add(.removes) } else { core.counters.add(.sets) }
                 core.metrics.operations.record(.set, since: began)

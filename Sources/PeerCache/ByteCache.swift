@@ -81,25 +81,25 @@ package struct ByteCache: Sendable {
             for key in keys { try await core.prepare(key) }
             if core.updateQueue.hasLocks { for key in keys { await core.updateQueue.waitToRead(key) } }
             var list = KeyList(count: keys.count, core.secret)
-            let places = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
-            var values = [ByteBuffer?](repeating: nil, count: list.count), open: [Int] = []
+            let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
+            var values = [ByteBuffer?](repeating: nil, count: list.count), unresolved: [Int] = []
             let answers = try await Deadline.limit(to: deadline) { try await core.readMany(list) }
-            for (place, answer) in answers.enumerated() {
+            for (position, answer) in answers.enumerated() {
                 switch answer {
-                case .bytes(let bytes): values[place] = bytes
-                case .other(let found): values[place] = found.found.bytes
+                case .bytes(let bytes): values[position] = bytes
+                case .other(let found): values[position] = found.found.bytes
                 case .absent: break
-                case .open: open.append(place)
+                case .open: unresolved.append(position)
                 }
             }
-            if !open.isEmpty {
-                let asked = open.map { core.key(Array(list.bytes[list[$0]])) }
+            if !unresolved.isEmpty {
+                let unresolvedKeys = unresolved.map { core.key(Array(list.bytes[list[$0]])) }
                 let results = try await Deadline.limit(to: deadline) {
-                    try await core.loadMany(count: asked.count) { try await core.read(asked[$0]) }
+                    try await core.loadMany(count: unresolvedKeys.count) { try await core.read(unresolvedKeys[$0]) }
                 }
-                for (index, found) in results { values[open[index]] = found?.bytes }
+                for (index, found) in results { values[unresolved[index]] = found?.bytes }
             }
-            return places.map { values[$0] }
+            return indices.map { values[$0] }
         }
     }
 

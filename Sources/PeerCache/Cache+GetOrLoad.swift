@@ -37,8 +37,8 @@ extension Cache {
         var lease = LoadLease(lender: .nobody)
         search: for attempt in 0..<2 {
             switch try await core.readOrLease(key) {
-            case .lease(let own):
-                lease = own
+            case .lease(let granted):
+                lease = granted
                 break search
             case .found(nil): return nil
             case .found(let found?):
@@ -54,7 +54,7 @@ extension Cache {
             loaded = try await LoadContext(batcher: LoadContext.current?.batcher).run { try await load(replaced?.value) }
             result = try ErasedLoader.Result(loaded, codec, core.tagNames, replacing: replaced)
         } catch {
-            if let standIn = await core.end(lease, of: key, LoadLease.End(error)), let value = value(of: standIn, key, token: nil) {
+            if let stale = await core.end(lease, of: key, LoadLease.End(error)), let value = value(of: stale, key, token: nil) {
                 return value
             }
             throw error

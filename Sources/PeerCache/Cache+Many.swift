@@ -15,9 +15,9 @@ extension Cache {
     public func getMany(_ keys: some Sequence<Key>) async throws -> [Key: Value] {
         // This is inlinable because unspecialized generic code costs a few hundred nanoseconds per key.
         var values: [Key: Value] = [:]
-        var asked: [Key] = []
+        var requested: [Key] = []
         let count = min(keys.underestimatedCount, Self.reservedMax)
-        if near.isOn { values.reserveCapacity(count) } else { asked.reserveCapacity(count) }
+        if near.isOn { values.reserveCapacity(count) } else { requested.reserveCapacity(count) }
         var list = keyList(count: near.isOn ? 0 : count)
         for key in keys {
             if let value = nearValue(key) {
@@ -25,26 +25,27 @@ extension Cache {
             } else {
                 key.withKeyBytes { _ = list.insert($0) }
                 // A duplicate key adds nothing. A custom key type that calls the closure twice with different bytes adds two entries.
-                while asked.count < list.count { asked.append(key) }
+                while requested.count < list.count { requested.append(key) }
             }
         }
-        if asked.isEmpty { return values }
+        if requested.isEmpty { return values }
         let began = Self.clock
         defer { hasReadMany(since: began) }
-        values.reserveCapacity(values.count + asked.count)
+        values.reserveCapacity(values.count + requested.count)
         let (answers, deadline) = try await findMany(list)
-        var open: [Key] = [], absent: [Key] = []
-        for (key, answer) in zip(asked, answers) {
+        var unresolved: [Key] = [], absent: [Key] = []
+        for (key, answer) in zip(requested, answers) {
             switch answer {
             case .bytes(let bytes):
-                if let value = try? codec.decode(bytes) { try put(value, for: key, into: &values) } else { open.append(key) }
-            case .other(let found): if let value = value(of: found) { try put(value, for: key, into: &values) } else { open.append(key) }
+                if let value = try? codec.decode(bytes) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
+            case .other(let found):
+                if let value = value(of: found) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
             case .absent: absent.append(key)
-            case .open: open.append(key)
+            case .open: unresolved.append(key)
             }
         }
-        for (key, value) in try await findSingly(open, until: deadline) { try put(value, for: key, into: &values) }
-        for key in absent + open { try checkHolder(of: key, in: values) }
+        for (key, value) in try await findSingly(unresolved, until: deadline) { try put(value, for: key, into: &values) }
+        for key in absent + unresolved { try checkHolder(of: key, in: values) }
         return values
     }
 

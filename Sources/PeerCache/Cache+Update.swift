@@ -34,8 +34,8 @@ extension Cache {
             let encoded: ByteBuffer
             do { encoded = try codec.encode(value) } catch { throw encodingFailed(error) }
             guard let found, ttl == nil else {
-                let life = core.ttl(ttl, core.hash(bytes))
-                return (.write(.value(encoded, ttl: life, isFill: false), keeps: found == nil ? [] : .tags), result)
+                let newTTL = core.ttl(ttl, core.hash(bytes))
+                return (.write(.value(encoded, ttl: newTTL, isFill: false), keeps: found == nil ? [] : .tags), result)
             }
             return (encoded == found.bytes ? .keep : .write(.value(encoded, ttl: nil, isFill: false), keeps: [.end, .tags]), result)
         }
@@ -53,12 +53,13 @@ extension Cache {
     /// - Throws: The errors of ``update(_:ttl:_:)``.
     @discardableResult
     public func touch(_ key: Key, ttl: Duration? = nil) async throws -> Value? {
-        let life = ttl ?? core.options.ttl
+        let newTTL = ttl ?? core.options.ttl
         return try await change(key.keyBytes) { found in
             guard let found, let value = decoded(found) else { return (.keep, nil) }
-            let left = found.ttlMilliseconds.map(Duration.init(milliseconds:))
-            let isLongEnough = if let left, let life { left <= life && left > life / 8 * 7 } else { left == life }
-            return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: life, isFill: false), keeps: .tags), value)
+            let remaining = found.ttlMilliseconds.map(Duration.init(milliseconds:))
+            let isLongEnough =
+                if let remaining, let newTTL { remaining <= newTTL && remaining > newTTL / 8 * 7 } else { remaining == newTTL }
+            return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: newTTL, isFill: false), keeps: .tags), value)
         }
     }
 

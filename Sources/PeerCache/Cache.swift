@@ -92,8 +92,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         let key = core.key(bytes), token = core.nearToken(key.hash), ttl = core.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await core.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable else { return }
-        let left = core.cluster.millisecondsLeft(of: ttl, since: written.stamp)
-        keepNear(NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: left, tags: tags, token: token, isWrite: true)
+        let remaining = core.cluster.millisecondsLeft(of: ttl, since: written.stamp)
+        keepNear(NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: remaining, tags: tags, token: token, isWrite: true)
     }
 
     func encodingFailed(_ error: any Error) -> PeerCacheError {
@@ -238,8 +238,8 @@ extension Cache {
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
         // This process cannot decode the owner's format, as happens during a deploy that changes the type. Load the value locally.
-        guard case .found(let own?) = try await core.loadHere(key) else { return nil }
-        return value(of: own, key, token: token)
+        guard case .found(let loaded?) = try await core.loadHere(key) else { return nil }
+        return value(of: loaded, key, token: token)
     }
 
     /// Decodes a value and adds it to the near cache. Returns nil if the codec cannot decode it.
@@ -274,8 +274,8 @@ extension Cache {
     ) {
         guard core.keepsNear, let token else { return }
         let near = UInt64(core.options.nearLife.millisecondsRoundedUp)
-        let life = min(near, ttlMilliseconds ?? .max)
-        guard life > 0, !core.hasPendingInvalidation(of: key, tags: tags) else { return }
+        let lifetime = min(near, ttlMilliseconds ?? .max)
+        guard lifetime > 0, !core.hasPendingInvalidation(of: key, tags: tags) else { return }
         var object: AnyObject = core.copiesObjects ? NearBox(encoded) : box
         if !tags.isEmpty {
             guard let tags = NearTags(tags, in: core.index, stamp: stamp, log: core.store.tagLog) else { return }
@@ -285,7 +285,7 @@ extension Cache {
             let now = ClusterClock.monotonicMilliseconds
             _ = core.near.insert(
                 object, hash: key.hash, cache: core.index.value, key: key.bytes, encodedBytes: encoded.readableBytes, stamp: stamp,
-                expires: now &+ min(life, 1 << 47), nowMilliseconds: now, token: token, isWrite: isWrite)
+                expires: now &+ min(lifetime, 1 << 47), nowMilliseconds: now, token: token, isWrite: isWrite)
         }
     }
 

@@ -104,9 +104,9 @@ extension CachePeer {
                 LogKey.address.rawValue: cluster.isObserver ? "none, an observer" : "\(address)",
             ])
         return await withTaskGroup(of: Ending?.self) { group in
-            for part in parts(of: identity) {
+            for job in parts(of: identity) {
                 group.addTask {
-                    await part()
+                    await job()
                     return nil
                 }
             }
@@ -122,13 +122,13 @@ extension CachePeer {
                 await self.untilToldToStop()
                 return .shutdown
             }
-            var ending = Ending.shutdown
-            for await ended in group {
-                guard let ended else { continue }
-                ending = ended
+            var reason = Ending.shutdown
+            for await result in group {
+                guard let result else { continue }
+                reason = result
                 break
             }
-            switch ending {
+            switch reason {
             case .shutdown where cluster.life.isKilled: await transport.stop(isLeaving: false)
             case .shutdown: await leave(transport)
             case .duplicateID, .wrongTime:
@@ -137,14 +137,14 @@ extension CachePeer {
                 await transport.stop(isLeaving: false)
             }
             group.cancelAll()
-            return ending
+            return reason
         }
     }
 
     /// Returns the jobs that run concurrently while the peer is listening. Each one returns when it is cancelled.
     private func parts(of identity: Identity) -> [@Sendable () async -> Void] {
         let updater = engine.updater, replicator = engine.replicator, transport = identity.transport
-        let parts: [@Sendable () async -> Void] = [
+        let jobs: [@Sendable () async -> Void] = [
             { await transport.run() },
             { await updater.followMembers(transport) },
             { await updater.followSearch(transport) },
@@ -153,7 +153,7 @@ extension CachePeer {
             { await replicator.lease.run(on: self.eventLoopGroup) },
             { await self.keepHouse() },
         ]
-        return parts + engine.plugins.all.map { plugin in { await plugin.run() } }
+        return jobs + engine.plugins.all.map { plugin in { await plugin.run() } }
     }
 
     /// Switches to a new ID and empties the store, because the other process may have written the old ID's keys. Operations in flight find
@@ -196,7 +196,7 @@ extension CachePeer {
         transport.leave()
         let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
-        let isHandedOver = await handOver(transport, others, deadline)
+        let isHandoffComplete = await handOver(transport, others, deadline)
         if await !engine.pendingRemovals.drain(within: .seconds(1)) {
             cluster.logger.warning(
                 "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
@@ -206,7 +206,7 @@ extension CachePeer {
         engine.cancelTasks()
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
-        if isHandedOver { return cluster.logger.info("Cache peer has left", metadata: metadata) }
+        if isHandoffComplete { return cluster.logger.info("Cache peer has left", metadata: metadata) }
         cluster.logger.warning(
             "Cache peer has left without completing the handoff and lost \(valuesOnlyHere) unreplicated values: \(causeOfFailedHandoff)",
             metadata: metadata)

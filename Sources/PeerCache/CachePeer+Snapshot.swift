@@ -217,8 +217,8 @@ extension CachePeer {
         }
         let slots = engine.replicator.counts
         if slots.unsettled > 0 { reasons.append("\(slots.unsettled) slots are being fetched from other peers") }
-        let silent = voters.silentCount
-        if silent > 0 { reasons.append("this peer does not vote yet on \(silent) slots of strict caches") }
+        let nonVoting = voters.silentCount
+        if nonVoting > 0 { reasons.append("this peer does not vote yet on \(nonVoting) slots of strict caches") }
         if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified") }
         return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
     }

@@ -144,10 +144,12 @@ extension Settings {
                 addresses[name, default: []].append(address)
             }
             if addresses.isEmpty { return [:] }
-            guard let own = text("region") else {
+            guard let localRegion = text("region") else {
                 throw Self.problem("\(spelled("otherRegion")) needs \(spelled("region")), the name that other regions use for this one")
             }
-            if addresses[own] != nil { throw wrong("otherRegion", "\(own) is this region itself (\(spelled("region"))); leave it out") }
+            if addresses[localRegion] != nil {
+                throw wrong("otherRegion", "\(localRegion) is this region itself (\(spelled("region"))); leave it out")
+            }
             return addresses.mapValues { .peers($0) }
         }
     }

@@ -37,8 +37,9 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
         let near = hasNearCopy ? ", in the local near cache" : ""
         let last = lastRead.map { ", last read that missed the near cache: \($0.rawValue)" } ?? ""
         let event = isHeld ? "" : lastEvent.map { ", \($0)" } ?? ""
-        let silence = isOwnedHere ? " (this peer)" : answeredBy == owner ? "" : " (unresponsive; \(answeredBy ?? "no replica") responded)"
-        return "slot \(slot), owner \(owner ?? "none")\(silence), "
+        let ownerStatus =
+            isOwnedHere ? " (this peer)" : answeredBy == owner ? "" : " (unresponsive; \(answeredBy ?? "no replica") responded)"
+        return "slot \(slot), owner \(owner ?? "none")\(ownerStatus), "
             + "replicas [\(replicas.joined(separator: ", "))], \(freshness)\(event)\(ttl)\(near)\(last)"
     }
 }
@@ -47,7 +48,7 @@ extension KeyExplanation {
     /// Queries the key's replicas in order, starting with its owner, until one responds.
     init(of key: HashedKey, in cache: UntypedCache) async throws {
         let cluster = cache.cluster, routing = cluster.routing, deadline = cluster.makeDeadline()
-        let owner = routing.owner(key.hash), holders = routing.holders(key.hash, copies: cache.options.copies)
+        let owner = routing.owner(key.hash), replicaIDs = routing.holders(key.hash, copies: cache.options.copies)
         let hasNearCopy = key.withView {
             cache.near.object(hash: key.hash, cache: cache.index.value, key: $0.bytes, nowMilliseconds: ClusterClock.monotonicMilliseconds)
                 != nil
@@ -55,13 +56,13 @@ extension KeyExplanation {
         self.init(
             slot: key.slot.index, owner: owner?.description,
             ownerAddress: owner.flatMap { routing.view?.member($0)?.record.address.description },
-            isOwnedHere: owner == routing.me, replicas: holders.map(\.description), isHeld: false, hasNearCopy: hasNearCopy,
+            isOwnedHere: owner == routing.me, replicas: replicaIDs.map(\.description), isHeld: false, hasNearCopy: hasNearCopy,
             lastRead: cache.trail.last(key.hash).map(ReadSource.init))
-        for holder in holders where answeredBy == nil {
+        for replica in replicaIDs where answeredBy == nil {
             let response =
-                holder == routing.me
+                replica == routing.me
                 ? .inspected(cache.inspect(key))
-                : await cluster.call(holder, cache.message(.inspect, key: key.bytes), patience: Patience(deadline))
+                : await cluster.call(replica, cache.message(.inspect, key: key.bytes), patience: Patience(deadline))
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true
@@ -70,13 +71,13 @@ extension KeyExplanation {
                 ttlLeftMilliseconds = ttl.map { Int64(clamping: $0) }
                 lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)
             case .inspected(.missing(let miss?, let age, let removal)):
-                let peer = miss == .expired || miss == .evicted ? holder : miss == .removed ? routing.view?.peer(of: removal) : nil
+                let peer = miss == .expired || miss == .evicted ? replica : miss == .removed ? routing.view?.peer(of: removal) : nil
                 lastEvent = KeyEvent(loss: MissReason(miss), millisecondsAgo: age.map { Int64(clamping: $0) }, peer: peer?.description)
             case .unanswered(.cancelled): throw CancellationError()
             case .unanswered: continue
             default: break
             }
-            answeredBy = holder.description
+            answeredBy = replica.description
         }
     }
 }
@@ -100,7 +101,7 @@ public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
 
     /// A human-readable summary, which omits the peer.
     public var description: String {
-        let what =
+        let summary =
             switch loss {
             case nil: "written"
             case .neverHeld?: "no record of being cached"
@@ -111,6 +112,6 @@ public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
             case .undecodable?: "failed to decode"
             case .ownerLost?: "lost with its replicas"
             }
-        return what + (millisecondsAgo.map { " \($0) ms ago" } ?? "")
+        return summary + (millisecondsAgo.map { " \($0) ms ago" } ?? "")
     }
 }

@@ -71,7 +71,7 @@ extension PeerEvent.Member {
 extension PeerEvent {
     /// Converts a membership event, or returns nil if it is not reported to the application.
     init?(_ event: MembershipEvent) {
-        let told: PeerEvent? =
+        let converted: PeerEvent? =
             switch event {
             case .joined(let record), .returned(let record): .joined(Member(record))
             case .updated(let record): .updated(Member(record))
@@ -89,8 +89,8 @@ extension PeerEvent {
             case .clockSkew(let address): .clockSkew(address: address.description)
             case .duplicateIdentity, .duplicateSuspected: nil  // Reported once the peer has taken a new ID.
             }
-        guard let told else { return nil }
-        self = told
+        guard let converted else { return nil }
+        self = converted
     }
 }
 

@@ -77,7 +77,7 @@ final class MessagePackEncoder: Encoder {
 
     /// Releases the nested containers' encoders, which would otherwise form a reference cycle with this one.
     private func letSidesGo() {
-        for side in sides { side.encoder.letSidesGo() }
+        for nested in sides { nested.encoder.letSidesGo() }
         sides = []
     }
 
@@ -113,16 +113,16 @@ final class MessagePackEncoder: Encoder {
                 value, .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds."))
         }
         if !sides.isEmpty {
-            let own = buffer.bytes[start...]
-            var all: [UInt8] = [], taken = start
+            let ownBytes = buffer.bytes[start...]
+            var merged: [UInt8] = [], copiedUpTo = start
             for (offset, encoder) in sides {
                 try encoder.finish(value)
-                all += own[taken..<offset]
-                all += encoder.buffer.bytes
-                taken = offset
+                merged += ownBytes[copiedUpTo..<offset]
+                merged += encoder.buffer.bytes
+                copiedUpTo = offset
             }
-            all += own[taken...]
-            buffer.bytes.replaceSubrange(start..., with: all)
+            merged += ownBytes[copiedUpTo...]
+            buffer.bytes.replaceSubrange(start..., with: merged)
         }
         // A type without properties may open no container at all.
         if kind != .single { buffer.bytes.insert(contentsOf: MessagePackBuffer.header(isMap: kind != .array, count: count), at: start) }

@@ -29,13 +29,13 @@ final class ClusterCollector: Sendable {
     func status(own: @escaping @Sendable () -> PeerStatus) async -> ClusterStatus {
         await withCheckedContinuation { continuation in
             let now = ClusterClock.monotonicNanoseconds
-            let (fresh, begins): (ClusterStatus?, Bool) = state.withLock { state in
+            let (fresh, isFirstWaiter): (ClusterStatus?, Bool) = state.withLock { state in
                 if let latest = state.latest, now - latest.nanoseconds < 1_000_000_000 { return (latest.status, false) }
                 state.waiting.append(continuation)
                 return (nil, state.waiting.count == 1)
             }
             if let fresh { return continuation.resume(returning: fresh) }
-            guard begins else { return }
+            guard isFirstWaiter else { return }
             let started = cluster.tasks.start { self.answer(self.status(await self.collect(), own)) }
             if started == nil { answer(status([:], own)) }
         }
@@ -47,19 +47,19 @@ final class ClusterCollector: Sendable {
             defer { state.waiting = [] }
             return state.waiting
         }
-        for one in waiting { one.resume(returning: status) }
+        for waiter in waiting { waiter.resume(returning: status) }
     }
 
     private func collect() async -> [PeerID: PeerStatus] {
         await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
-            var rest = cluster.routing.present.makeIterator(), answers: [PeerID: PeerStatus] = [:]
-            func askNext() { if let other = rest.next() { group.addTask { (other, await self.ask(other)) } } }
+            var remaining = cluster.routing.present.makeIterator(), statuses: [PeerID: PeerStatus] = [:]
+            func askNext() { if let other = remaining.next() { group.addTask { (other, await self.ask(other)) } } }
             for _ in 0..<Self.askedAtOnceMax { askNext() }
             while let (other, answer) = await group.next() {
-                answers[other] = answer
+                statuses[other] = answer
                 askNext()
             }
-            return answers
+            return statuses
         }
 
     }
@@ -72,7 +72,7 @@ final class ClusterCollector: Sendable {
     }
 
     private func status(
-        _ answers: [PeerID: PeerStatus], _ own: () -> PeerStatus
+        _ statuses: [PeerID: PeerStatus], _ own: () -> PeerStatus
     ) -> ClusterStatus {
         let routing = cluster.routing, owned = routing.placement.slotCounts(rank: 0), now = cluster.milliseconds
         func seconds(since clock: UInt64) -> Int? {
@@ -87,7 +87,7 @@ final class ClusterCollector: Sendable {
                 zone: member.record.zone, status: member.status, cause: member.cause, goneSeconds: gone,
                 seconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
-                told: isMe ? own() : answers[member.record.id])
+                told: isMe ? own() : statuses[member.record.id])
         }
         return ClusterStatus(
             cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,

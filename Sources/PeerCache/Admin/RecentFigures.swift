@@ -54,12 +54,12 @@ final class RecentFigures: Sendable {
     /// Returns the last minute's hit ratio and the estimates for half and double the memory, or nil if there were no reads.
     func hitRatios(_ figures: PeerFigures) -> HitRatios? {
         let now = Moment(figures), before = state.withLock { $0.moments.first }
-        let gained = now.caches.enumerated().map { index, cache in
+        let deltas = now.caches.enumerated().map { index, cache in
             cache.since(before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil })
         }
-        let reads = gained.reduce(0.0) { $0 + Double($1.readCount) }
+        let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
         return HitRatios(
-            reads: reads, hits: reads - gained.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
+            reads: reads, hits: reads - deltas.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
             lost: now.outlook.lostByHalf - (before?.outlook.lostByHalf ?? 0),
             gained: now.outlook.gainedByDouble - (before?.outlook.gainedByDouble ?? 0))
     }
@@ -67,27 +67,27 @@ final class RecentFigures: Sendable {
     /// Records a sample. Called every ten seconds.
     func note(_ figures: PeerFigures) {
         hotKeys.age()
-        let moment = Moment(figures)
+        let sample = Moment(figures)
         state.withLock { state in
-            state.began = state.began ?? moment.nanoseconds
-            Self.follow(figures.routing.digest, moment.nanoseconds, &state)
+            state.began = state.began ?? sample.nanoseconds
+            Self.follow(figures.routing.digest, sample.nanoseconds, &state)
             if let last = state.moments.last {
-                let gained = moment.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
-                state.readTrend.append(gained.reduce(0) { $0 + $1.readCount })
-                state.loadTrend.append(gained.reduce(0) { $0 + $1.loadCount })
+                let deltas = sample.caches.enumerated().map { $1.since(last.caches.indices.contains($0) ? last.caches[$0] : nil) }
+                state.readTrend.append(deltas.reduce(0) { $0 + $1.readCount })
+                state.loadTrend.append(deltas.reduce(0) { $0 + $1.loadCount })
                 state.readTrend = state.readTrend.suffix(PeerStatus.trendMax)
                 state.loadTrend = state.loadTrend.suffix(PeerStatus.trendMax)
-                for (index, gained) in gained.enumerated() where gained.loadCount > 0 {
-                    state.failing[index] = gained.loadErrorCount == 0 ? nil : state.failing[index] ?? last.nanoseconds
+                for (index, delta) in deltas.enumerated() where delta.loadCount > 0 {
+                    state.failing[index] = delta.loadErrorCount == 0 ? nil : state.failing[index] ?? last.nanoseconds
                 }
             }
             if let first = state.moments.first {
-                for (index, totals) in moment.caches.enumerated() {
-                    let gained = totals.since(first.caches.indices.contains(index) ? first.caches[index] : nil)
-                    state.useless[index] = gained.isUseless ? state.useless[index] ?? moment.nanoseconds : nil
+                for (index, totals) in sample.caches.enumerated() {
+                    let delta = totals.since(first.caches.indices.contains(index) ? first.caches[index] : nil)
+                    state.useless[index] = delta.isUseless ? state.useless[index] ?? sample.nanoseconds : nil
                 }
             }
-            state.moments.append(moment)
+            state.moments.append(sample)
             if state.moments.count > Self.momentsMax { state.moments.removeFirst() }
         }
     }
@@ -99,7 +99,7 @@ final class RecentFigures: Sendable {
     /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
     func json(_ figures: @autoclosure () -> PeerFigures) -> [UInt8]? {
         let now = ClusterClock.monotonicNanoseconds
-        if let told = state.withLock({ $0.told }), now - told.nanoseconds < 1_000_000_000 { return told.bytes }
+        if let cached = state.withLock({ $0.told }), now - cached.nanoseconds < 1_000_000_000 { return cached.bytes }
         var status = status(figures())
         guard var data = try? JSONEncoder().encode(status) else { return nil }
         if data.count > WireLimits.chunkBytes {  // Possible with maximum-length names in which JSON escapes every character.
@@ -211,14 +211,14 @@ private struct CacheTotals: Sendable {
 
     func since(_ before: CacheTotals?) -> CacheTotals {
         guard let before else { return self }
-        var gained = self
-        for index in counts.indices { gained.counts[index] &-= before.counts[index] }
-        for index in reads.indices { gained.reads[index] &-= before.reads[index] }
-        for index in loaders.indices { gained.loaders[index] &-= before.loaders[index] }
-        gained.evictions &-= before.evictions
-        gained.readNanoseconds &-= before.readNanoseconds
-        gained.loadNanoseconds &-= before.loadNanoseconds
-        return gained
+        var delta = self
+        for index in counts.indices { delta.counts[index] &-= before.counts[index] }
+        for index in reads.indices { delta.reads[index] &-= before.reads[index] }
+        for index in loaders.indices { delta.loaders[index] &-= before.loaders[index] }
+        delta.evictions &-= before.evictions
+        delta.readNanoseconds &-= before.readNanoseconds
+        delta.loadNanoseconds &-= before.loadNanoseconds
+        return delta
     }
     /// The total of near-cache hits, local hits, peer hits and misses.
     var readCount: UInt64 { counts[0] + counts[1] + counts[2] + counts[3] }
@@ -239,20 +239,20 @@ extension PeerStatus.Cache {
     ///   - failingSeconds: How long loads have been failing, if known.
     ///   - uselessSeconds: How long reads have been slower than loads.
     fileprivate init(_ cache: UntypedCache, _ totals: CacheTotals, since before: CacheTotals?, failingSeconds: Int?, uselessSeconds: Int?) {
-        let gained = totals.since(before), counts = gained.counts, usage = cache.store.usage(of: cache.index)
+        let delta = totals.since(before), counts = delta.counts, usage = cache.store.usage(of: cache.index)
         let options = cache.options
         self.init(
             name: cache.name, isStrict: cache.options.scheme != nil, copies: cache.options.copies, near: counts[0], own: counts[1],
             peer: counts[2],
             misses: counts[3], loads: counts[4], loadErrors: counts[5], refused: counts[6], writes: counts[7] + counts[8],
-            reads: gained.reads, loaders: gained.loaders, entries: usage.entries, bytes: usage.bytes, evictions: gained.evictions,
+            reads: delta.reads, loaders: delta.loaders, entries: usage.entries, bytes: usage.bytes, evictions: delta.evictions,
             isIrreplaceable: cache.loader == nil && totals.loadCount == 0 && (cache.keysAreSecret || options.ackedBy > 1),
             keysAreSecret: cache.keysAreSecret,
-            failure: gained.loadErrorCount == 0
+            failure: delta.loadErrorCount == 0
                 ? nil : cache.metrics.loadError.withLock { $0 }.map { .init($0, cache, seconds: failingSeconds ?? 0) },
             costs: .init(
-                readSeconds: Double(gained.readNanoseconds) / 1e9, loadSeconds: Double(gained.loadNanoseconds) / 1e9,
-                isUseless: gained.readCount == 0 ? nil : (uselessSeconds ?? 0) >= 600,
+                readSeconds: Double(delta.readNanoseconds) / 1e9, loadSeconds: Double(delta.loadNanoseconds) / 1e9,
+                isUseless: delta.readCount == 0 ? nil : (uselessSeconds ?? 0) >= 600,
                 softMilliseconds: options.staleFor > .zero && cache.loader != nil
                     ? options.softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 } : nil),
             hasLoader: cache.loader != nil || totals.loadCount > 0)

@@ -13,14 +13,14 @@ extension ValueCodec {
     ///     expand to more is rejected, so that it cannot exhaust memory.
     public func compressed(above bytesMin: Int = 512, inflatedMax: Int = 64 << 20) -> ValueCodec {
         // The source version stays uncompressed at the front, where every peer can read it.
-        let head = isVersioned ? 8 : 0
+        let headerBytes = isVersioned ? 8 : 0
         var codec = ValueCodec(
             name: name + "+zstd",
             encode: { value in
                 let bytes = try self.encode(value)
-                return Zstandard.compress(bytes, behind: head, bytesMin: bytesMin, inflatedMax: inflatedMax) ?? bytes
+                return Zstandard.compress(bytes, behind: headerBytes, bytesMin: bytesMin, inflatedMax: inflatedMax) ?? bytes
             },
-            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, behind: head, inflatedMax: inflatedMax) ?? bytes) })
+            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, behind: headerBytes, inflatedMax: inflatedMax) ?? bytes) })
         codec.isVersioned = isVersioned
         return codec
     }
@@ -29,18 +29,18 @@ extension ValueCodec {
 /// The error for a compressed value that is corrupt or exceeds the size limit.
 struct NotCompressed: Error { let reason: String }
 
-/// Wraps libzstd for the compressing codec. The first `head` bytes of a value are never compressed.
+/// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 private enum Zstandard {
     /// The magic number of a compressed value. A value that happens to start with it is always compressed, to avoid ambiguity.
     private static let mark: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
     /// Returns the compressed value, or nil if it should be stored uncompressed.
-    static func compress(_ bytes: ByteBuffer, behind head: Int, bytesMin: Int, inflatedMax: Int) -> ByteBuffer? {
-        let body = bytes.readableBytesView.dropFirst(head), isMarked = body.starts(with: mark)
-        guard body.count <= inflatedMax, isMarked || body.count >= max(1, bytesMin) else { return nil }
+    static func compress(_ bytes: ByteBuffer, behind headerBytes: Int, bytesMin: Int, inflatedMax: Int) -> ByteBuffer? {
+        let body = bytes.readableBytesView.dropFirst(headerBytes), startsWithMagic = body.starts(with: mark)
+        guard body.count <= inflatedMax, startsWithMagic || body.count >= max(1, bytesMin) else { return nil }
         var result = ByteBuffer()
-        result.reserveCapacity(head + ZSTD_compressBound(body.count))
-        result.writeBytes(bytes.readableBytesView.prefix(head))
+        result.reserveCapacity(headerBytes + ZSTD_compressBound(body.count))
+        result.writeBytes(bytes.readableBytesView.prefix(headerBytes))
         let count = body.withUnsafeBytes { body in
             result.writeWithUnsafeMutableBytes(minimumWritableBytes: ZSTD_compressBound(body.count)) { space in
                 let count = contexts.with {
@@ -49,13 +49,13 @@ private enum Zstandard {
                 return ZSTD_isError(count) == 0 ? count : 0
             }
         }
-        guard count > 0, isMarked || count < body.count else { return nil }
+        guard count > 0, startsWithMagic || count < body.count else { return nil }
         return result
     }
 
     /// Returns the decompressed value, or nil if it is not compressed.
-    static func inflate(_ bytes: ByteBuffer, behind head: Int, inflatedMax: Int) throws -> ByteBuffer? {
-        let body = bytes.readableBytesView.dropFirst(head)
+    static func inflate(_ bytes: ByteBuffer, behind headerBytes: Int, inflatedMax: Int) throws -> ByteBuffer? {
+        let body = bytes.readableBytesView.dropFirst(headerBytes)
         guard body.starts(with: mark) else { return nil }
         return try body.withUnsafeBytes { body in
             let size = ZSTD_getFrameContentSize(body.baseAddress, body.count)
@@ -63,8 +63,8 @@ private enum Zstandard {
                 throw NotCompressed(reason: "The decompressed size is unknown or exceeds \(inflatedMax) bytes.")
             }
             var result = ByteBuffer()
-            result.reserveCapacity(head + Int(size))
-            result.writeBytes(bytes.readableBytesView.prefix(head))
+            result.reserveCapacity(headerBytes + Int(size))
+            result.writeBytes(bytes.readableBytesView.prefix(headerBytes))
             let count = result.writeWithUnsafeMutableBytes(minimumWritableBytes: Int(size)) { space in
                 let count = contexts.with { ZSTD_decompressDCtx($0.inflating, space.baseAddress, Int(size), body.baseAddress, body.count) }
                 return ZSTD_isError(count) == 0 ? count : 0
@@ -95,11 +95,11 @@ private enum Zstandard {
         func with<Result>(_ body: (Context) -> Result) -> Result {
             let context = idle.withLock { $0.popLast() } ?? Context()
             defer {
-                let isKept = idle.withLock { idle in
+                let isPooled = idle.withLock { idle in
                     if idle.count < Self.keptMax { idle.append(context) } else { return false }
                     return true
                 }
-                if !isKept { context.free() }
+                if !isPooled { context.free() }
             }
             return body(context)
         }

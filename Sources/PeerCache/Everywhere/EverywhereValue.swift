@@ -208,13 +208,13 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     private func failed(_ number: UInt64, _ error: any Error) {
-        let counts = state.withLock { state in
+        let isCurrentFailure = state.withLock { state in
             state.tasks[number] = nil
             guard state.machine.loaded(number, under: nil, now: cluster.clock.now()) == .failed else { return false }
             state.noteFailure(number, error)
             return true
         }
-        if counts { handleFailure() }
+        if isCurrentFailure { handleFailure() }
         step()
     }
 
@@ -330,21 +330,21 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         func deadline(after duration: Duration) -> Int64 {
             ClusterClock.monotonicNanoseconds + min(max(.zero, duration), .seconds(365 * 86_400)).nanosecondsSaturating
         }
-        func isOver() -> Bool { stamp > .zero || cluster.life.isStopped || cluster.tasks.isStopped }
+        func isFinished() -> Bool { stamp > .zero || cluster.life.isStopped || cluster.tasks.isStopped }
         let end = deadline(after: timeout)
         // Give the peer time to find its cluster first, so that a joining instance does not query the data source.
-        if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isOver) {
+        if await !changes.wait(until: min(end, deadline(after: cluster.requestTimeout)), for: isFinished) {
             try Task.checkCancellation()
             if case .idle = cluster.life.now {
                 throw PeerCacheError(.notRunning, "The peer is not running. Call `run()` in a task, or add the peer to a ServiceGroup.")
             }
             state.withLock { $0.impatientWaiters += 1 }
             defer { state.withLock { $0.impatientWaiters -= 1 } }
-            await changes.wait(until: end, for: isOver)
+            await changes.wait(until: end, for: isFinished)
         }
         if stamp > .zero { return }
         try Task.checkCancellation()
-        if isOver() { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
+        if isFinished() { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
         throw PeerCacheError(
             .loadTimedOut, "The everywhere value \"\(name)\" was not loaded within \(timeout). Check its loader and the peer's discovery.",
             underlying: state.withLock { $0.failure?.error })

@@ -111,11 +111,11 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             if state.gathering[origin] == batch { state.gathering[origin] = nil }
             return state.batches[batch]?.keys ?? []
         }
-        var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = [], equal: [Key: Int] = [:], seen: Set<[UInt8]> = []
+        var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = [], equalKeyCounts: [Key: Int] = [:], seen: Set<[UInt8]> = []
         // Skip duplicates. A key can be requested twice if it was removed while the batch was collecting keys.
         for key in keys where seen.insert(key.keyBytes).inserted {
-            let call = equal[key, default: 0]
-            equal[key] = call + 1
+            let call = equalKeyCounts[key, default: 0]
+            equalKeyCounts[key] = call + 1
             if call == calls.count { calls.append(([], [])) }
             calls[call].keys.append(key)
             calls[call].bytes.insert(key.keyBytes)
@@ -136,7 +136,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             }
         }
         // Waiters remain only if a key type produces different bytes on each call. Report their keys as absent.
-        let left = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
-        for waiting in left.values { waiting.waiter.resume(returning: Loaded(nil)) }
+        let remaining = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
+        for waiting in remaining.values { waiting.waiter.resume(returning: Loaded(nil)) }
     }
 }

@@ -91,9 +91,9 @@ extension ByteCache {
                 for batch in KeyBatch.all(of: keys) {
                     group.addTask {
                         // The command's deadline does not apply, because an owner that times out is assumed to have failed.
-                        let patience = Patience(.nanoseconds(core.cluster.callTimeout))
+                        let timeout = Patience(.nanoseconds(core.cluster.callTimeout))
                         let message = core.message(.validate(since: stamp), body: batch.encoded)
-                        switch await core.cluster.call(owner, message, patience: patience, leavesSilent: true) {
+                        switch await core.cluster.call(owner, message, patience: timeout, leavesSilent: true) {
                         case .refused(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed): return false
                         default: return true
                         }

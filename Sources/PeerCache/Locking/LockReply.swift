@@ -19,10 +19,10 @@ struct LockReply {
     func encoded() -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.writeInteger(UInt32(clamping: valueBytesMax))
-        for look in looks {
-            let presence: Presence = look.found.map { $0.bytes.readableBytes > Self.inlineBytesMax ? .omitted : .inline } ?? .absent
-            buffer.writeMultipleIntegers(presence.rawValue, look.guardStamp.clock, look.guardStamp.origin)
-            guard let found = look.found else { continue }
+        for entry in looks {
+            let presence: Presence = entry.found.map { $0.bytes.readableBytes > Self.inlineBytesMax ? .omitted : .inline } ?? .absent
+            buffer.writeMultipleIntegers(presence.rawValue, entry.guardStamp.clock, entry.guardStamp.origin)
+            guard let found = entry.found else { continue }
             let value = presence == .inline ? found.bytes : ByteBuffer()
             buffer.writeMultipleIntegers(found.ttlMilliseconds ?? .max, UInt16(found.tags.bytes.count), UInt32(value.readableBytes))
             buffer.writeBytes(found.tags.bytes)
@@ -40,17 +40,17 @@ struct LockReply {
             guard let (code, clock, origin) = buffer.readMultipleIntegers(as: (UInt8, UInt64, UInt32).self),
                 let presence = Presence(rawValue: code)
             else { return nil }
-            var look = Look(found: nil, guardStamp: Stamp(clock: clock, origin: origin))
+            var entry = Look(found: nil, guardStamp: Stamp(clock: clock, origin: origin))
             if presence != .absent {
                 guard let (ttl, tagBytes, valueBytes) = buffer.readMultipleIntegers(as: (UInt64, UInt16, UInt32).self),
                     let tags = buffer.readSlice(length: Int(tagBytes))?.withUnsafeReadableBytes({ ValueTags($0) }),
                     let value = buffer.readSlice(length: Int(valueBytes))
                 else { return nil }
-                look.found = Found(
-                    bytes: value, stamp: look.guardStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
+                entry.found = Found(
+                    bytes: value, stamp: entry.guardStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
             }
             if presence == .omitted { omitted.append(looks.count) }
-            looks.append(look)
+            looks.append(entry)
         }
     }
 }

@@ -47,11 +47,11 @@ struct LockServer: Plugin {
         guard cache.votes == nil else { return lockAsVoter(keys, lock, request) }
         cache.counters.add(.served, UInt64(keys.count))
         startLocking(request, lock.token) {
-            let looks = await OwnerLocks(cache: cache).lock(keys, with: lock.token == 0 ? nil : lock) {
+            let values = await OwnerLocks(cache: cache).lock(keys, with: lock.token == 0 ? nil : lock) {
                 withValues ? min($0.readableBytes, LockReply.inlineBytesMax) : 0
             }
-            guard !looks.isEmpty else { return reply.send(cache.cluster.notOwner) }
-            reply.send(.body(LockReply(valueBytesMax: cache.cluster.valueBytesMax, looks: looks).encoded()))
+            guard !values.isEmpty else { return reply.send(cache.cluster.notOwner) }
+            reply.send(.body(LockReply(valueBytesMax: cache.cluster.valueBytesMax, looks: values).encoded()))
         }
     }
 

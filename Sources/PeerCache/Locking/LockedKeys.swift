@@ -115,14 +115,14 @@ package struct LockedKeys: Sendable {
                 case .retry: throw Refused()
                 case .locked(let reply):
                     let now = cluster.now
-                    for (index, look) in reply.looks.enumerated() {
+                    for (index, versioned) in reply.looks.enumerated() {
                         let key = batch.keys[index]
-                        var found = look.found
+                        var found = versioned.found
                         if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) { found = nil }
                         entries[key.bytes] = Entry(
-                            held: found.map(ByteCache.Held.init), version: look.guardStamp, readAt: now,
+                            held: found.map(ByteCache.Held.init), version: versioned.guardStamp, readAt: now,
                             valueBytesMax: reply.valueBytesMax, owner: owner)
-                        bytes += look.found?.bytes.readableBytes ?? 0
+                        bytes += versioned.found?.bytes.readableBytes ?? 0
                     }
                     if let valueBytesMax, bytes > valueBytesMax { throw TooLarge() }
                     rest = rest.dropFirst(reply.looks.count)
@@ -161,18 +161,18 @@ package struct LockedKeys: Sendable {
 
     private func request(_ batch: KeyBatch, from owner: PeerID, _ routing: Routing, withValues: Bool) async throws -> Attempt {
         if owner == routing.me {
-            let looks = await OwnerLocks(cache: cache).lock(batch.keys, with: lock.token == 0 ? nil : lock) {
+            let values = await OwnerLocks(cache: cache).lock(batch.keys, with: lock.token == 0 ? nil : lock) {
                 withValues ? $0.readableBytes : 0
             }
-            return looks.isEmpty ? .retry : .locked(LockReply(valueBytesMax: cluster.valueBytesMax, looks: looks))
+            return values.isEmpty ? .retry : .locked(LockReply(valueBytesMax: cluster.valueBytesMax, looks: values))
         }
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
-        var patience = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
-        patience.silenceDeadline = lock.deadline
+        var timeout = Patience(.nanoseconds(wait + KeyLock.replyNanoseconds))
+        timeout.silenceDeadline = lock.deadline
         let request = Request.lock(
             token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, wantsValues: withValues)
         let body: ByteBuffer
-        switch await cluster.call(owner, cache.message(request, body: batch.encoded), patience: patience, leavesSilent: true) {
+        switch await cluster.call(owner, cache.message(request, body: batch.encoded), patience: timeout, leavesSilent: true) {
         case .body(let bytes): body = bytes
         case .refused(.unsupported): return .unsupported
         case .refused(.shuttingDown), .unanswered: return .retry
@@ -295,11 +295,11 @@ package struct LockedKeys: Sendable {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
             await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
-            guard let whole = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
+            guard let merged = key.withView({ cache.owner.complete(content, keeping: kept, of: $0, seen: version) }) else {
                 return false
             }
-            let look = Look(found: nil, guardStamp: version, turn: lock.token)
-            let status = try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key, deadline: deadline).status
+            let versioned = Look(found: nil, guardStamp: version, turn: lock.token)
+            let status = try await cache.owner.write(KeyOwner.Write(content: merged, look: versioned), to: key, deadline: deadline).status
             return status == .ok || status == .superseded
         }
         let request = Request.change(begun: cluster.now, expected: version, turn: lock.token, keeps: kept)

@@ -13,7 +13,7 @@ struct OwnerLocks {
     /// - Returns: The state of a prefix of the keys, which is empty unless this peer serves all of them. The prefix ends at a key that
     ///   cannot be locked in time or before a placement change, or when the result fills one reply.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [Look] {
-        var looks: [Look] = [], bytes = 0
+        var values: [Look] = [], bytes = 0
         // Request every slot that is still being taken over, so that the caller does not have to restart once per slot.
         let routing = cluster.routing
         guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
@@ -26,15 +26,15 @@ struct OwnerLocks {
                     break
                 }
             }
-            guard var look = await cache.owner.look(at: key, turn: lock?.token ?? 0) else { break }
-            if let value = look.found?.bytes {
+            guard var versioned = await cache.owner.look(at: key, turn: lock?.token ?? 0) else { break }
+            if let value = versioned.found?.bytes {
                 let count = byteCount(value)
-                if count == 0 { look.found?.bytes = ByteBuffer() }
-                bytes += count + (look.found?.tags.bytes.count ?? 0)
+                if count == 0 { versioned.found?.bytes = ByteBuffer() }
+                bytes += count + (versioned.found?.tags.bytes.count ?? 0)
             }
-            looks.append(look)
+            values.append(versioned)
         }
-        return looks
+        return values
     }
 
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.

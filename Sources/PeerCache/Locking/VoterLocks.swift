@@ -60,15 +60,15 @@ struct VoterLocks: Sendable {
     func waitToRead(_ keys: [HashedKey]) async {
         // A repeated key would count the answer of one voter twice.
         let keys = Set(keys.map(\.bytes)).map(cache.key), routing = cluster.routing
-        var missingAnswers: [[UInt8]: Int] = [:]
-        for key in keys { missingAnswers[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }
+        var pendingResponses: [[UInt8]: Int] = [:]
+        for key in keys { pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, scheme.readFrom) }
         await withTaskGroup(of: [HashedKey].self) { group in
             for (voter, keys) in groupedByVoter(keys, routing) {
                 for batch in KeyBatch.all(of: keys) { group.addTask { await waitToRead(batch, at: voter) ? batch.keys : [] } }
             }
             for await answered in group {
-                for key in answered { missingAnswers[key.bytes]? -= 1 }
-                if missingAnswers.values.allSatisfy({ $0 <= 0 }) { break }
+                for key in answered { pendingResponses[key.bytes]? -= 1 }
+                if pendingResponses.values.allSatisfy({ $0 <= 0 }) { break }
             }
             group.cancelAll()
         }

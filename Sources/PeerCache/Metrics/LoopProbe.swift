@@ -14,13 +14,13 @@ struct LoopProbe: Sendable {
         let now = ClusterClock.monotonicNanoseconds
         for loop in group.makeIterator() {
             let id = ObjectIdentifier(loop)
-            let askedBefore = asked.loops.withLock { asked -> Int64? in
+            let pendingSince = asked.loops.withLock { asked -> Int64? in
                 if let before = asked[id] { return before }
                 asked[id] = now
                 return nil
             }
-            if let askedBefore {
-                delays.record(.all, since: askedBefore)
+            if let pendingSince {
+                delays.record(.all, since: pendingSince)
                 continue
             }
             loop.execute { [delays, asked] in

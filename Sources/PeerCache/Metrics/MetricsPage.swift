@@ -21,8 +21,8 @@ struct MetricsPage {
         page.writeString("# HELP \(name) \(metric.help)\n# TYPE \(name) \(metric.kind.rawValue)\n")
         for sample in samples {
             var labels = sample.labels.text
-            if let own = metric.label, let value = sample.label {
-                labels += "\(labels.isEmpty ? "" : ",")\(own)=\"\(MetricLabels.escaped(value))\""
+            if let labelName = metric.label, let value = sample.label {
+                labels += "\(labels.isEmpty ? "" : ",")\(labelName)=\"\(MetricLabels.escaped(value))\""
             }
             switch sample.value {
             case .count(let count): line(name, labels, count)

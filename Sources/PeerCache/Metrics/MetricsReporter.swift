@@ -9,10 +9,10 @@ final class MetricsReporter: Sendable {
         let label: String?
     }
     fileprivate enum Handler {
-        case counter(Counter, told: UInt64)
-        case seconds(FloatingPointCounter, told: UInt64)
+        case counter(Counter, reported: UInt64)
+        case seconds(FloatingPointCounter, reported: UInt64)
         case gauge(Recorder)
-        case timer(Timer, told: [UInt64])
+        case timer(Timer, reported: [UInt64])
     }
     private struct State {
         var handlers: [Key: (handler: Handler, round: UInt64)] = [:]
@@ -84,14 +84,14 @@ final class MetricsReporter: Sendable {
     }
 
     private func make(_ metric: Metric, _ sample: MetricSample) -> Handler {
-        let own = metric.label.flatMap { name in sample.label.map { (name, $0) } }
-        let name = metric.fullName, labels = sample.labels.pairs + (own.map { [$0] } ?? [])
+        let extraLabel = metric.label.flatMap { name in sample.label.map { (name, $0) } }
+        let name = metric.fullName, labels = sample.labels.pairs + (extraLabel.map { [$0] } ?? [])
         return switch sample.value {
-        case .count: .counter(Counter(label: name, dimensions: labels, factory: factory), told: 0)
-        case .nanoseconds: .seconds(FloatingPointCounter(label: name, dimensions: labels, factory: factory), told: 0)
+        case .count: .counter(Counter(label: name, dimensions: labels, factory: factory), reported: 0)
+        case .nanoseconds: .seconds(FloatingPointCounter(label: name, dimensions: labels, factory: factory), reported: 0)
         case .gauge: .gauge(Recorder(label: name, dimensions: labels, aggregate: false, factory: factory))
         case .histogram(let reading):
-            .timer(Timer(label: name, dimensions: labels, factory: factory), told: reading.counts.map { _ in 0 })
+            .timer(Timer(label: name, dimensions: labels, factory: factory), reported: reading.counts.map { _ in 0 })
         }
     }
 }
@@ -99,24 +99,24 @@ final class MetricsReporter: Sendable {
 extension MetricsReporter.Handler {
     mutating func tell(_ value: MetricSample.Value, durationsMax: UInt64) {
         switch (self, value) {
-        case (.counter(let counter, let told), .count(let total)):
-            let gained = Self.gained(told, total)
+        case (.counter(let counter, let reported), .count(let total)):
+            let gained = Self.gained(reported, total)
             if gained > 0 { counter.increment(by: Int64(clamping: gained)) }
-            self = .counter(counter, told: total)
-        case (.seconds(let counter, let told), .nanoseconds(let total)):
-            let gained = Self.gained(told, total)
+            self = .counter(counter, reported: total)
+        case (.seconds(let counter, let reported), .nanoseconds(let total)):
+            let gained = Self.gained(reported, total)
             if gained > 0 { counter.increment(by: Double(gained) / 1_000_000_000) }
-            self = .seconds(counter, told: total)
+            self = .seconds(counter, reported: total)
         case (.gauge(let recorder), .gauge(let value)): recorder.record(value)
-        case (.timer(let timer, let told), .histogram(let reading)):
-            Self.record(zip(told, reading.counts).map { Self.gained($0, $1) }, reading.buckets, timer, durationsMax)
-            self = .timer(timer, told: reading.counts)
+        case (.timer(let timer, let reported), .histogram(let reading)):
+            Self.record(zip(reported, reading.counts).map { Self.gained($0, $1) }, reading.buckets, timer, durationsMax)
+            self = .timer(timer, reported: reading.counts)
         default: break  // All samples of a metric have the same kind.
         }
     }
 
     /// Returns the increase since the last report. A lower total means that the counter was reset by a new connection.
-    private static func gained(_ told: UInt64, _ total: UInt64) -> UInt64 { total >= told ? total - told : total }
+    private static func gained(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
 
     /// Records the midpoint of each bucket in proportion to its count, and at least once for every non-empty bucket.
     private static func record(_ gained: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {

@@ -41,8 +41,8 @@ struct CacheHosting: Plugin {
 
     func answer(_ message: IncomingMessage) -> Bool {
         guard case .introduce = message.request else { return false }
-        let introduced = try? WireCaches.read(message.body)
-        for cache in introduced ?? [] {
+        let announced = try? WireCaches.read(message.body)
+        for cache in announced ?? [] {
             let hosted = host(cache)
             // A cache that is registered here follows its own options, so the link ends with the deploy that removes it.
             if let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty,
@@ -52,7 +52,7 @@ struct CacheHosting: Plugin {
             }
             if let hosted, message.reply.connection.role == .observer { Self.introduce(hosted, isRelayed: true) }
         }
-        message.reply.send(introduced == nil ? .refused(.malformed) : .ok)
+        message.reply.send(announced == nil ? .refused(.malformed) : .ok)
         return true
     }
 }

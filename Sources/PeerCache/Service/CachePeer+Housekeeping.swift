@@ -48,18 +48,18 @@ extension CachePeer {
 
     /// Warns if no other peer was found. A peer with a mistyped address forms its own healthy cluster, so nothing else reveals the mistake.
     func warnIfAlone() {
-        let places: String
+        let sources: String
         switch configuration.discovery.kind {
         case .none: return
-        case .peers(let addresses): places = addresses.isEmpty ? "an empty list" : addresses.joined(separator: ", ")
-        case .dns(let name, let port): places = "\(name), port \(port)"
-        case .services(let name): places = name
-        case .custom: places = "a custom discovery source"
+        case .peers(let addresses): sources = addresses.isEmpty ? "an empty list" : addresses.joined(separator: ", ")
+        case .dns(let name, let port): sources = "\(name), port \(port)"
+        case .services(let name): sources = name
+        case .custom: sources = "a custom discovery source"
         }
         guard (cluster.routing.view?.members.count ?? 1) == (isObserver ? 0 : 1) else { return }
         logger.warning(
             "No other peers found; running as a single node. If unexpected, compare `discovery`, `cluster` and `security` on all peers",
-            metadata: [LogKey.address.rawValue: "\(places)"])
+            metadata: [LogKey.address.rawValue: "\(sources)"])
     }
 
 }

@@ -20,8 +20,8 @@ extension CachePeer {
             guard definition.failure == nil else { return engine.makeCache(definition) }
             (definition.loader, definition.votes) = (loader, votes)
             if let tier, votes == nil, options.tier != false {
-                let part = CacheTier(tier, cache: name)
-                (definition.backingStore, definition.observers) = (part, [part])
+                let cacheTier = CacheTier(tier, cache: name)
+                (definition.backingStore, definition.observers) = (cacheTier, [cacheTier])
             }
             if let regions { definition.observers.append(regions) }
             definition.hasLaggingSource = regions != nil && votes == nil && options.sendsRemovalsToRegions

@@ -67,7 +67,7 @@ private final class Subscriber: Sendable {
 
     /// Delivers or buffers an event. Returns false if the buffer is full.
     func take(_ event: PeerEvent) -> Bool {
-        let (isTaken, reader): (Bool, UnsafeContinuation<PeerEvent?, Never>?) = state.withLock { state in
+        let (isAccepted, reader): (Bool, UnsafeContinuation<PeerEvent?, Never>?) = state.withLock { state in
             if state.isFinished { return (true, nil) }
             if !state.readers.isEmpty { return (true, state.readers.removeFirst()) }
             guard state.events.count - state.first < Self.buffered else { return (false, nil) }
@@ -75,7 +75,7 @@ private final class Subscriber: Sendable {
             return (true, nil)
         }
         reader?.resume(returning: event)
-        return isTaken
+        return isAccepted
     }
 
     /// Replaces the buffered events. If a reader has caught up in the meantime and is waiting, it receives the first new event.
@@ -90,7 +90,7 @@ private final class Subscriber: Sendable {
     /// Waits for the next event. Returns nil once the stream has ended.
     func next() async -> PeerEvent? {
         await withUnsafeContinuation { continuation in
-            let (event, isOver): (PeerEvent?, Bool) = state.withLock { state in
+            let (event, hasEnded): (PeerEvent?, Bool) = state.withLock { state in
                 if state.first < state.events.count {
                     let event = state.events[state.first]
                     state.first += 1
@@ -104,7 +104,7 @@ private final class Subscriber: Sendable {
                 if !state.isFinished { state.readers.append(continuation) }
                 return (nil, state.isFinished)
             }
-            if event != nil || isOver { continuation.resume(returning: event) }
+            if event != nil || hasEnded { continuation.resume(returning: event) }
         }
     }
 

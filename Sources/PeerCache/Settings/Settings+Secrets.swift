@@ -13,7 +13,7 @@ extension Settings {
 
     /// Reads a secret from the file given by the setting `name` + `File`, or else from the setting `name` itself.
     package func secret(_ name: String, byteOrderMark: ByteOrderMark = .significant) throws(PeerCacheError) -> String? {
-        guard let (text, place) = try secretText(name) else { return nil }
+        guard let (text, origin) = try secretText(name) else { return nil }
         let hasMark = text.unicodeScalars.first == SettingText.byteOrderMark
         let unmarked = hasMark ? String(text.unicodeScalars.dropFirst()) : text
         let secret = SettingText.trimmingWhitespace(byteOrderMark == .removed ? unmarked : text)
@@ -27,13 +27,13 @@ extension Settings {
                     : secret.contains(where: \.isNewline) ? "has several lines" : "has white space in it"
             default: nil
             }
-        if let defect { throw Self.problem("\(place) \(defect); it needs 16 bytes or more without white space: openssl rand -hex 32") }
-        warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: place)
+        if let defect { throw Self.problem("\(origin) \(defect); it needs 16 bytes or more without white space: openssl rand -hex 32") }
+        warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: origin)
         return secret
     }
 
     /// Returns the text of a secret, and a description of its source for messages.
-    private func secretText(_ name: String) throws(PeerCacheError) -> (text: String, place: String)? {
+    private func secretText(_ name: String) throws(PeerCacheError) -> (text: String, origin: String)? {
         let file = name + "File"
         guard let path = text(file) else {
             guard let text = rawText(name, isSecret: true), !text.allSatisfy(\.isWhitespace) else { return nil }

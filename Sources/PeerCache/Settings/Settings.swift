@@ -62,11 +62,11 @@ package struct Settings: Sendable {
         return items
     }
 
-    func warnOfArtifacts(in texts: [String], at place: String) {
+    func warnOfArtifacts(in texts: [String], at origin: String) {
         guard let artifacts = texts.lazy.map(SettingText.artifacts).first(where: { !$0.isEmpty }) else { return }
         logger.warning(
             """
-            \(place) contains \(artifacts.joined(separator: " and ")). The value is used exactly as given, so it will not match on \
+            \(origin) contains \(artifacts.joined(separator: " and ")). The value is used exactly as given, so it will not match on \
             peers or clients that have the plain value
             """)
     }
@@ -117,26 +117,28 @@ package struct Settings: Sendable {
     func endpoint(
         _ text: String, of name: String, ports: ClosedRange<Int> = 1...65_535, advice: String
     ) throws(PeerCacheError) -> CachePeerConfiguration.Endpoint {
-        func refusal(_ cause: String) -> PeerCacheError { wrong(name, "\(advice). The address \(Self.quoted(text)) \(cause)") }
-        guard !text.contains("/"), !text.contains("@") else { throw refusal("is a URL; leave out the scheme, user, password and path") }
+        func addressError(_ cause: String) -> PeerCacheError { wrong(name, "\(advice). The address \(Self.quoted(text)) \(cause)") }
+        guard !text.contains("/"), !text.contains("@") else {
+            throw addressError("is a URL; leave out the scheme, user, password and path")
+        }
         guard !text.contains(where: { $0.isWhitespace || $0 == ";" }) else {
-            throw refusal("contains white space or a semicolon; if the setting takes a list, separate the items with commas")
+            throw addressError("contains white space or a semicolon; if the setting takes a list, separate the items with commas")
         }
         guard let colon = text.lastIndex(of: ":"), !text.hasSuffix("]"), !text.hasSuffix(":") else {
-            throw refusal(Int(text) == nil ? "has no port" : "has no host")
+            throw addressError(Int(text) == nil ? "has no port" : "has no host")
         }
         var host = text[..<colon]
         if host.hasPrefix("["), host.hasSuffix("]") {
             host = host.dropFirst().dropLast()
         } else if host.contains(":") {
-            throw refusal("has several colons; write an IPv6 address in brackets, as in [::1]:7600")
+            throw addressError("has several colons; write an IPv6 address in brackets, as in [::1]:7600")
         }
-        guard !host.isEmpty else { throw refusal("has no host") }
+        guard !host.isEmpty else { throw addressError("has no host") }
         guard PeerAddress.isHost(host), host.utf8.count <= 255, !host.contains(where: { "\"'".contains($0) }) else {
-            throw refusal("has an invalid host")
+            throw addressError("has an invalid host")
         }
         guard let port = Int(text[text.index(after: colon)...]), ports.contains(port) else {
-            throw refusal("has no port in the range \(ports.lowerBound)...\(ports.upperBound)")
+            throw addressError("has no port in the range \(ports.lowerBound)...\(ports.upperBound)")
         }
         return .init(host: String(host), port: port)
     }
