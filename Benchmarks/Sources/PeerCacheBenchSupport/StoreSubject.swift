@@ -112,8 +112,8 @@ public final class StoreSubject: Sendable {
     @inline(__always)
     private func write(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, ttl: Duration?, now: Tick, time: UInt64) -> Bool {
         let id = KeyID(hash: secret.hash(key), cache: cache)
-        return store.set(id, key.bytes, value: value.bytes, ttl: ttl, now: now) { held in
-            Stamp(clock: max(time, held.clock + 1), origin: 1)
+        return store.set(id, key.bytes, value: value.bytes, ttl: ttl, now: now) { existing in
+            Stamp(clock: max(time, existing.clock + 1), origin: 1)
         }.0 == .stored
     }
 

@@ -76,13 +76,14 @@ struct Guard: AsyncParsableCommand {
             _ = try await near.get(key)
             if try await far.explain(key).isOwnedHere { own.append(key) } else { others.append(key) }
         }
-        guard let mine = own.first, let other = others.first else { throw ValidationError("one peer owns all keys") }
+        guard let localKey = own.first, let other = others.first else { throw ValidationError("one peer owns all keys") }
 
         var paths: [Path] = []
-        paths.append(Path(name: "near hit", allowed: 0, counted: try await least { for _ in 0..<operations { _ = near.peek(mine) } }))
+        paths.append(Path(name: "near hit", allowed: 0, counted: try await least { for _ in 0..<operations { _ = near.peek(localKey) } }))
         paths.append(
             Path(
-                name: "local store hit", allowed: 4.5, counted: try await least { for _ in 0..<operations { _ = try await far.get(mine) } })
+                name: "local store hit", allowed: 4.5,
+                counted: try await least { for _ in 0..<operations { _ = try await far.get(localKey) } })
         )
         var (served, total) = (Double.infinity, Double.infinity)
         for _ in 0..<rounds {

@@ -104,8 +104,8 @@ struct Simulate: ParsableCommand {
             guard let problem else { return }
             sums.failures += 1
             if hash { return }
-            let mistake = mutant.map { " --mutant \($0)" } ?? ""
-            print("peercache-sim --seed \(seed) --count 1 --profile \(profile)\(mistake): \(problem)")
+            let mutantOption = mutant.map { " --mutant \($0)" } ?? ""
+            print("peercache-sim --seed \(seed) --count 1 --profile \(profile)\(mutantOption): \(problem)")
         }
     }
 

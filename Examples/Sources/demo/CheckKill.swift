@@ -28,28 +28,28 @@ struct CheckKill: Check {
         // Read the killed instance's products immediately, because this is when they are hardest to serve.
         async let membership = stage.shops.untilOneCluster(ready: false)
         let problems = await stage.read(owned, from: survivors)
-        let noticed = try await membership
+        let detectionTime = try await membership
         try await Task.sleep(for: .seconds(2))
         savers.stop()
         await saving
         let status = try await victim.termination()
         let after = try await stage.queries(ids, by: survivors)
 
-        let again = Held.readAgain(owned, before: before, after: after)
-        let share = Double(again) / Double(owned.count)
+        let reloaded = Held.readAgain(owned, before: before, after: after)
+        let share = Double(reloaded) / Double(owned.count)
         let requests = survivors.reduce(0) { $0 + $1.recorder.totals.requests } - requestsBefore + owned.count
-        let failed = failures.count + problems.count, unsaved = savers.problems
+        let failed = failures.count + problems.count, saveErrors = savers.problems
         return CheckOutcome(
-            passed: failed == 0 && unsaved.isEmpty && share <= Self.readAgainShareMax,
+            passed: failed == 0 && saveErrors.isEmpty && share <= Self.readAgainShareMax,
             detail: "\(victim.name) (\(status)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
-                + ", \(unsaved.count) of \(savers.saved + unsaved.count) saves failed" + (unsaved.first.map { " (\($0))" } ?? "")
-                + ", \(again) of the \(owned.count) products it owned (\(decimal(100 * share, 1)) %) were reloaded from the database, "
-                + "the survivors detected the failure after \(decimal(noticed.milliseconds, 0)) ms",
+                + ", \(saveErrors.count) of \(savers.saved + saveErrors.count) saves failed" + (saveErrors.first.map { " (\($0))" } ?? "")
+                + ", \(reloaded) of the \(owned.count) products it owned (\(decimal(100 * share, 1)) %) were reloaded from the database, "
+                + "the survivors detected the failure after \(decimal(detectionTime.milliseconds, 0)) ms",
             figures: [
                 "requests": Double(requests), "failedRequests": Double(failed), "saves": Double(savers.saved),
-                "failedSaves": Double(unsaved.count), "ownedProducts": Double(owned.count),
-                "readAgain": Double(again), "readAgainShare": share, "noticedMilliseconds": noticed.milliseconds,
+                "failedSaves": Double(saveErrors.count), "ownedProducts": Double(owned.count),
+                "readAgain": Double(reloaded), "readAgainShare": share, "noticedMilliseconds": detectionTime.milliseconds,
             ])
     }
 }

@@ -24,10 +24,10 @@ struct CheckOutage: Check {
             reads += ids.count
         }
         // Reading an uncached product must fail, which proves that the database really is down.
-        let unread = try stage.takeProducts(1).lowerBound
-        let isDown = (try? await client.product(unread)) == nil
+        let uncachedID = try stage.takeProducts(1).lowerBound
+        let isDown = (try? await client.product(uncachedID)) == nil
         database.mend()
-        let after = await stage.read([unread], from: shops)
+        let after = await stage.read([uncachedID], from: shops)
 
         return CheckOutcome(
             passed: problems.isEmpty && isDown && after.isEmpty,

@@ -18,25 +18,25 @@ struct CheckSingleFlight: Check {
             connections.append(try await .open(port: try await shops[caller % shops.count].httpPort()))
         }
 
-        var answered = 0
+        var succeeded = 0
         var durations: [Duration] = []
         for id in ids {
             let start = ContinuousClock.now
-            answered += await Self.readAtOnce(id, over: connections)
+            succeeded += await Self.readAtOnce(id, over: connections)
             durations.append(ContinuousClock.now - start)
         }
         let queries = try await stage.queries(ids, by: shops)
-        let most = ids.map { queries[$0] ?? 0 }.max() ?? 0
+        let maxQueries = ids.map { queries[$0] ?? 0 }.max() ?? 0
         let total = queries.values.reduce(0, +)
-        let wanted = Self.rounds * Self.callers
+        let expected = Self.rounds * Self.callers
         return CheckOutcome(
-            passed: answered == wanted && total == Self.rounds && most == 1,
+            passed: succeeded == expected && total == Self.rounds && maxQueries == 1,
             detail: "\(Self.rounds) products, \(Self.callers) concurrent requests each across \(shops.count) instances: "
-                + "\(answered) of \(wanted) succeeded, \(total) database queries, at most \(most) per product, "
+                + "\(succeeded) of \(expected) succeeded, \(total) database queries, at most \(maxQueries) per product, "
                 + "slowest round \(decimal(durations.max()?.milliseconds ?? 0, 1)) ms",
             figures: [
-                "requests": Double(wanted), "answered": Double(answered), "products": Double(Self.rounds),
-                "databaseQueries": Double(total), "databaseQueriesPerProductMax": Double(most),
+                "requests": Double(expected), "answered": Double(succeeded), "products": Double(Self.rounds),
+                "databaseQueries": Double(total), "databaseQueriesPerProductMax": Double(maxQueries),
                 "slowestRoundMilliseconds": durations.max()?.milliseconds ?? 0,
             ])
     }

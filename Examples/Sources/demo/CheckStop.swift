@@ -25,24 +25,24 @@ struct CheckStop: Check {
         async let membership = stage.shops.untilOneCluster(ready: false)
         let status = try await Self.termination(of: leaving)
         let stopped = ContinuousClock.now - start
-        let noticed = try await membership
+        let detectionTime = try await membership
         let problems = await stage.read(owned, from: others)
         try await Task.sleep(for: .seconds(1))
         let after = try await stage.queries(ids, by: others)
 
-        let again = Held.readAgain(owned, before: before, after: after)
+        let reloaded = Held.readAgain(owned, before: before, after: after)
         let failed = failures.count + problems.count
         return CheckOutcome(
             passed: failed == 0 && status == .exited(0),
             detail: "\(leaving.name) exited after \(decimal(stopped.milliseconds, 0)) ms (\(status)), the others saw it leave after "
-                + "\(decimal(noticed.milliseconds, 0)) ms, \(failed) requests to them failed\(failures.reasons)"
+                + "\(decimal(detectionTime.milliseconds, 0)) ms, \(failed) requests to them failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
                 + ", \(ownFailures.count) requests to \(leaving.name) failed; "
-                + "\(again) of the \(owned.count) products it owned were reloaded from the database",
+                + "\(reloaded) of the \(owned.count) products it owned were reloaded from the database",
             figures: [
-                "stoppedMilliseconds": stopped.milliseconds, "noticedMilliseconds": noticed.milliseconds, "failedRequests": Double(failed),
-                "failedAtLeaving": Double(ownFailures.count), "ownedProducts": Double(owned.count), "readAgain": Double(again),
-                "exitStatusIsZero": status == .exited(0) ? 1 : 0,
+                "stoppedMilliseconds": stopped.milliseconds, "noticedMilliseconds": detectionTime.milliseconds,
+                "failedRequests": Double(failed), "failedAtLeaving": Double(ownFailures.count), "ownedProducts": Double(owned.count),
+                "readAgain": Double(reloaded), "exitStatusIsZero": status == .exited(0) ? 1 : 0,
             ])
     }
 

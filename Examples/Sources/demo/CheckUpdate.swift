@@ -62,31 +62,31 @@ struct CheckUpdate: Check {
         product.priceCents += 1
         product.stock = 1_000_000 + id
         try await client.update(product)
-        let answered = ContinuousClock.now
+        let updatedAt = ContinuousClock.now
 
-        let wanted = "\"stock\":\(product.stock)"
+        let expected = "\"stock\":\(product.stock)"
         return try await withThrowingTaskGroup(of: Seen.self) { group in
             for connection in connections {
-                group.addTask { try await poll(connection, id: id, for: wanted, since: answered) }
+                group.addTask { try await poll(connection, id: id, for: expected, since: updatedAt) }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }
     }
 
     private static func poll(
-        _ connection: HTTPConnection, id: Int, for wanted: String, since start: ContinuousClock.Instant
+        _ connection: HTTPConnection, id: Int, for expected: String, since start: ContinuousClock.Instant
     ) async throws -> Seen {
         var oldFor: Duration?
         while ContinuousClock.now - start < patience {
-            let asked = ContinuousClock.now - start
+            let sentAt = ContinuousClock.now - start
             let answer = try await connection.send(.GET, "/products/\(id)")
             guard answer.status == 200 else {
                 throw UnexpectedAnswer(request: "GET /products/\(id)", status: answer.status, text: String(buffer: answer.body))
             }
-            if String(buffer: answer.body).contains(wanted) {
+            if String(buffer: answer.body).contains(expected) {
                 return Seen(oldFor: oldFor, delay: ContinuousClock.now - start)
             }
-            oldFor = asked
+            oldFor = sentAt
             try await Task.sleep(for: .milliseconds(1))
         }
         return Seen(oldFor: oldFor, delay: nil)

@@ -43,12 +43,12 @@ struct Zipf: Sendable {
     }
 
     func next(using generator: inout SeededGenerator) -> Int {
-        let wanted = Double.random(in: 0..<cumulative[cumulative.count - 1], using: &generator)
+        let sample = Double.random(in: 0..<cumulative[cumulative.count - 1], using: &generator)
         var low = 0
         var high = cumulative.count - 1
         while low < high {  // Find the first rank whose cumulative sum exceeds the drawn number.
             let middle = (low + high) / 2
-            if cumulative[middle] > wanted { high = middle } else { low = middle + 1 }
+            if cumulative[middle] > sample { high = middle } else { low = middle + 1 }
         }
         return ids[low]
     }

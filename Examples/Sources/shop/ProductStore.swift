@@ -34,11 +34,11 @@ final class ProductStore: Sendable {
                 try database.execute(sql: "PRAGMA synchronous = NORMAL")
             }
             let pool = try DatabasePool(path: path, configuration: configuration)
-            let held = try await pool.write { database in
+            let storedCount = try await pool.write { database in
                 try createIfNeeded(database, productCount: productCount)
                 return try Int.fetchOne(database, sql: "SELECT value FROM settings WHERE name = 'productCount'") ?? productCount
             }
-            return ProductStore(pool: pool, path: path, productCount: held, queryDelay: queryDelay)
+            return ProductStore(pool: pool, path: path, productCount: storedCount, queryDelay: queryDelay)
         }
     }
 

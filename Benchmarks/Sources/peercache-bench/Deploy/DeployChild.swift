@@ -35,11 +35,11 @@ final class DeployChild {
             let words = line.split(separator: " ", maxSplits: 4)
             guard words.count >= 4, words[0] == "state", let loads = Int(words[2]), let members = Int(words[3]) else { return }
             let reasons = words.count > 4 ? String(words[4]) : ""
-            let more = shared.state.withLock { state in
+            let newLoads = shared.state.withLock { state in
                 defer { state = State(isReady: words[1] == "true", loads: loads, members: members, reasons: reasons) }
                 return loads - state.loads
             }
-            log.add(more)
+            log.add(newLoads)
         }
     }
 

@@ -68,8 +68,8 @@ struct EverywhereCommand: AsyncParsableCommand {
         let field = nanoseconds { settings.value.showsPrices }
         let locked = nanoseconds { mutex.withLock { $0.value.showsPrices } }
         let bare = nanoseconds {
-            let held = Unmanaged<Held>.fromOpaque(pointer.load(ordering: .acquiring)).takeUnretainedValue()
-            return held.value.showsPrices
+            let box = Unmanaged<Held>.fromOpaque(pointer.load(ordering: .acquiring)).takeUnretainedValue()
+            return box.value.showsPrices
         }
         Unmanaged<Held>.fromOpaque(pointer.load(ordering: .acquiring)).release()
         measurements.add("everywhere.field", field, "ns", peer: ("Mutex", locked))

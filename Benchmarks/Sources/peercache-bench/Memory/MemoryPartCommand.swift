@@ -51,20 +51,20 @@ struct MemoryPartCommand: AsyncParsableCommand {
         // The value size range for each quarter of the run. Sizes are log-uniformly distributed within a range.
         let mixes = [(16, 512), (4096, 65_536), (16, Self.sizeMax), (16, 2048)]
         var random = SplitMix(state: 1), key = KeyWriter(), upkeep = UpkeepClock(shape)
-        var written = 0, number = 0, nextLook = 0, residentMax = 0, chargedMin = 1.0, failures = 0
+        var written = 0, number = 0, nextSample = 0, residentMax = 0, chargedMin = 1.0, failures = 0
         let start = Clock.nanoseconds
         while written < total {
             let (smallest, largest) = mixes[min(mixes.count - 1, written / (total / mixes.count))]
             let fraction = Double(random.next() >> 11) / Double(1 << 53)
             let size = min(largest, Int(Double(smallest) * pow(Double(largest) / Double(smallest), fraction)))
-            let isKept = value.withUnsafeBytes {
+            let isStored = value.withUnsafeBytes {
                 store.set(key.write(number), UnsafeRawBufferPointer(rebasing: $0[..<size]), milliseconds: Clock.milliseconds)
             }
-            if !isKept { failures += 1 }
+            if !isStored { failures += 1 }
             number += 1
             written += size + Workload.keyBytes
-            guard written >= nextLook else { continue }
-            nextLook = written + (1 << 20)
+            guard written >= nextSample else { continue }
+            nextSample = written + (1 << 20)
             upkeep.run(store)
             residentMax = max(residentMax, ResidentMemory.quick - before)
             // Sample utilization only after the store has filled up and has been evicting for a while.

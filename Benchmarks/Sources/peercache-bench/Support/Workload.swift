@@ -115,11 +115,11 @@ struct Zipf {
 
     /// Draws a rank in `0..<count`. Rank 0 is the most frequent.
     func rank(using random: inout SplitMix) -> Int {
-        let wanted = Double(random.next() >> 11) / Double(1 << 53) * (cumulative.last ?? 0)
+        let sample = Double(random.next() >> 11) / Double(1 << 53) * (cumulative.last ?? 0)
         var low = 0, high = cumulative.count - 1
         while low < high {
             let middle = (low + high) / 2
-            if cumulative[middle] > wanted { high = middle } else { low = middle + 1 }
+            if cumulative[middle] > sample { high = middle } else { low = middle + 1 }
         }
         return low
     }
