@@ -162,12 +162,12 @@ package struct Outbox: Sendable {
     /// - Returns: The waiters of the completed items, which the caller must call.
     package mutating func told(_ batch: Batch) -> [Waiter] {
         var waiters: [Waiter] = []
-        for floor in batch.floors {
-            guard let pending = floors[floor.cache] else { continue }
-            floors[floor.cache]?.isOnItsWay = false
-            guard pending.value.stamp == floor.stamp else { continue }
+        for pendingClear in batch.floors {
+            guard let pending = floors[pendingClear.cache] else { continue }
+            floors[pendingClear.cache]?.isOnItsWay = false
+            guard pending.value.stamp == pendingClear.stamp else { continue }
             waiters += pending.waiters
-            floors[floor.cache] = nil
+            floors[pendingClear.cache] = nil
         }
         for change in batch.changes {
             guard let pending = changes[change.key] else { continue }
@@ -185,7 +185,7 @@ package struct Outbox: Sendable {
 
     /// Requeues a batch that was not acknowledged.
     package mutating func putBack(_ batch: Batch) {
-        for floor in batch.floors { floors[floor.cache]?.isOnItsWay = false }
+        for pendingClear in batch.floors { floors[pendingClear.cache]?.isOnItsWay = false }
         for change in batch.changes where changes[change.key] != nil {
             changes[change.key]?.isOnItsWay = false
             queue.append(change.key)

@@ -218,9 +218,10 @@ final class QuorumCall: Sendable {
         let other = voters[voter]
         let started = cluster.tasks.start { [self] in
             // A read repair gets a new timeout, because the value may have arrived after the read's deadline.
-            let patience = isRead ? cluster.requestPatience : Patience(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
-            let isLeft: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
-            stored(voter, stamp, checked(await cluster.call(other, message, patience: patience, isLeft: isLeft), of: other).status)
+            let callTimeout =
+                isRead ? cluster.requestPatience : Patience(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
+            let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
+            stored(voter, stamp, checked(await cluster.call(other, message, patience: callTimeout, isLeft: isDecided), of: other).status)
         }
         if started == nil { stored(voter, stamp, nil) }
     }
@@ -257,16 +258,16 @@ final class QuorumCall: Sendable {
     /// Whether this peer still has the placement under which the call began. Responses count only while it does.
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
-    private func told(_ voter: Int, _ known: Known?) {
+    private func told(_ voter: Int, _ voterState: Known?) {
         guard isCurrent else { return finish(.noQuorum(stamp)) }
         state.withLock { state in
             switch state.work {
             case .read(var read):
-                if let known { read.answered(voter, known.answer) } else { read.failed(voter) }
-                if let found = known?.found { state.values[voter] = found }
+                if let voterState { read.answered(voter, voterState.answer) } else { read.failed(voter) }
+                if let found = voterState?.found { state.values[voter] = found }
                 state.work = .read(read)
             case .write(var write, let content):
-                if let known { write.answered(voter, guard: known.answer.guardStamp) } else { write.failed(voter) }
+                if let voterState { write.answered(voter, guard: voterState.answer.guardStamp) } else { write.failed(voter) }
                 state.work = .write(write, content)
             }
         }

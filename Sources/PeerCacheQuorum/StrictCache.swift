@@ -14,8 +14,8 @@ struct StrictCache: Consistency, KeyHolder {
     private static let pauseMin = Duration.milliseconds(5), pauseMax = Duration.milliseconds(100)
 
     private func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
-        let holders = routing.holders(hash, copies: scheme.copies)
-        return holders.contains(cluster.me) ? [cluster.me] + holders.filter { $0 != cluster.me } : holders
+        let voterIDs = routing.holders(hash, copies: scheme.copies)
+        return voterIDs.contains(cluster.me) ? [cluster.me] + voterIDs.filter { $0 != cluster.me } : voterIDs
     }
 
     private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.requestPatience.nanoseconds }
@@ -24,22 +24,22 @@ struct StrictCache: Consistency, KeyHolder {
     private func untilAgreed<R>(
         on hash: UInt64, deadline: Int64, _ attempt: (Routing, [PeerID]) async throws -> R?
     ) async throws -> R? {
-        var pause = Self.pauseMin
+        var backoff = Self.pauseMin
         while true {
             let routing = cluster.routing, voters = voters(of: hash, routing)
             if cluster.isObserver { await cluster.reach(voters) }
             if voters.count >= scheme.votersMin, let result = try await attempt(routing, voters) { return result }
             guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
             // Back off to give the peers time to agree on the voters.
-            try await ClusterClock.sleep(for: pause)
-            pause = min(pause * 2, Self.pauseMax)
+            try await ClusterClock.sleep(for: backoff)
+            backoff = min(backoff * 2, Self.pauseMax)
         }
     }
 
-    private func noQuorum(to what: String) -> EngineError {
+    private func noQuorum(to operation: String) -> EngineError {
         EngineError(
             .quorumUnavailable,
-            "Cache \"\(cache.name)\": too few of the key's \(scheme.copies) voters are reachable for a \(what) quorum. Nothing was changed."
+            "Cache \"\(cache.name)\": too few of the key's \(scheme.copies) voters are reachable for a \(operation) quorum. Nothing was changed."
         )
     }
 
@@ -90,8 +90,8 @@ struct StrictCache: Consistency, KeyHolder {
                 var found: Found?
                 if voter == cluster.me {
                     found = cache.held(key, orExpired: true)
-                } else if case .held(let held) = await cache.fetch(key, from: voter, patience: cluster.requestPatience, orExpired: true) {
-                    found = held
+                } else if case .held(let stored) = await cache.fetch(key, from: voter, patience: cluster.requestPatience, orExpired: true) {
+                    found = stored
                 }
                 guard let found, found.stamp == known else { continue }
                 if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
@@ -113,9 +113,9 @@ struct StrictCache: Consistency, KeyHolder {
 
     /// Returns the local entry only if it has the stamp `known`, which is the newest that the reader's quorum reported.
     func recall(_ key: HashedKey, known: Stamp) -> Recalled? {
-        guard key.withView(cache.heldInfo)?.stamp == known, let recalled = cache.recall(key) else { return nil }
-        if case .value(let found) = recalled, found.stamp != known { return nil }
-        return recalled
+        guard key.withView(cache.heldInfo)?.stamp == known, let fallback = cache.recall(key) else { return nil }
+        if case .value(let found) = fallback, found.stamp != known { return nil }
+        return fallback
     }
 
     /// Leaves all keys to be read individually, because quorum reads are not batched.
@@ -253,9 +253,9 @@ struct StrictCache: Consistency, KeyHolder {
 
     /// Handles this peer's own quorum write as a voter. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
-        let tookPart = votes.contains(key.slot, placement: placement)
+        let wasVoting = votes.contains(key.slot, placement: placement)
         let result = key.withView { key in content.withView { store($0, to: key, stamp: stamp) } }
-        return tookPart && votes.contains(key.slot, placement: placement) ? ResponseStatus(result) : nil
+        return wasVoting && votes.contains(key.slot, placement: placement) ? ResponseStatus(result) : nil
     }
 
     /// Returns the key's state in the local store, without its value.

@@ -17,10 +17,10 @@ package final class VoteTable: Votes {
 
     /// - Parameter before: The slots that were published last.
     package func replace(_ before: SlotSet, by voting: SlotSet, placement: UInt64) {
-        var gone = before, new = voting
-        gone.subtract(voting)
+        var removed = before, new = voting
+        removed.subtract(voting)
         new.subtract(before)
-        for slot in gone.slots { slots[slot] = 0 }
+        for slot in removed.slots { slots[slot] = 0 }
         digest.store(placement, ordering: .sequentiallyConsistent)
         for slot in new.slots { slots[slot] = 1 }
     }

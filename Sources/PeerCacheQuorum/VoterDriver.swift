@@ -205,11 +205,11 @@ package final class VoterDriver: Plugin {
             case .reset(let slot):
                 // All earlier writes are below the new watermark, so reads of them are misses.
                 let stamp = cluster.mint(above: .zero)
-                let gone = Set(caches.all.filter { $0.scheme == scheme }.map(\.index))  // Used only for lookups.
+                let droppedCaches = Set(caches.all.filter { $0.scheme == scheme }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {
-                    let floor = { (cache: CacheIndex) in gone.contains(cache) ? stamp : .zero }
-                    replicator.store.dropOutdated(bucket, now: cluster.clock.tick(), below: floor)
-                    replicator.store.raiseFloor(of: bucket, to: stamp, gathered: floor)
+                    let watermark = { (cache: CacheIndex) in droppedCaches.contains(cache) ? stamp : .zero }
+                    replicator.store.dropOutdated(bucket, now: cluster.clock.tick(), below: watermark)
+                    replicator.store.raiseFloor(of: bucket, to: stamp, gathered: watermark)
                 }
             case .votes(let slots):
                 let caches = caches.byIndex
@@ -230,10 +230,10 @@ package final class VoterDriver: Plugin {
     private func send(_ effects: [VoterMachine.Effect], _ scheme: QuorumScheme) {
         for effect in effects {
             switch effect {
-            case .call(let id, let question, let other):
-                let executor = if case .pull = question { transferExecutor } else { executor }
+            case .call(let id, let request, let other):
+                let executor = if case .pull = request { transferExecutor } else { executor }
                 let task = cluster.tasks.start(on: executor) {
-                    self.handle(.answered(id, await self.ask(question, scheme, of: other)), scheme)
+                    self.handle(.answered(id, await self.ask(request, scheme, of: other)), scheme)
                 }
                 // Too many tasks are running, so the machine has to ask again later.
                 if task == nil { handle(.answered(id, .none), scheme) }
@@ -243,8 +243,8 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func ask(_ question: VoterMachine.Question, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Answer {
-        switch question {
+    private func ask(_ request: VoterMachine.Question, _ scheme: QuorumScheme, of other: PeerID) async -> VoterMachine.Answer {
+        switch request {
         case .seal(let seal):
             let message = Message(.seal(placement: seal.placement), body: PageWriter.seal(seal, scheme))
             let response = await cluster.call(other, message, patience: Replicator.transferPatience)

@@ -79,7 +79,7 @@ package struct VoterServer: Plugin {
             return ballot.reply.refuse(.clockSkew)
         }
         // A newer entry is stored even if that does not count as a vote.
-        let tookPart = ballot.takesPart
+        let wasVoting = ballot.takesPart
         var result = WriteResult.forgotten
         if let cache = ballot.cache {
             result = StrictCache(cache: cache, votes: ballot.votes).store(
@@ -87,7 +87,7 @@ package struct VoterServer: Plugin {
         } else {
             voters.replicator.store.raiseFloor(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
         }
-        cast(tookPart ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement), ballot)
+        cast(wasVoting ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement), ballot)
     }
 
     private func cast(_ vote: Response, _ ballot: Ballot) {

@@ -97,8 +97,8 @@ package final class Cluster: Sendable {
     }
 
     /// Sends a request and returns whether it was acknowledged. If the peer rejects it as misrouted, the member lists are synchronized.
-    package func isAcknowledged(_ message: Message, by other: PeerID, within patience: Patience) async -> Bool {
-        let status = await call(other, message, patience: patience).status
+    package func isAcknowledged(_ message: Message, by other: PeerID, within timeout: Patience) async -> Bool {
+        let status = await call(other, message, patience: timeout).status
         if status == .notOwner { synchronize(with: other) }
         return status == .ok
     }
@@ -127,8 +127,8 @@ package final class Cluster: Sendable {
 
     /// Waits until the placement changes or a connection to the peer is available. Returns `false` on timeout.
     @discardableResult
-    package func waitForPath(to other: PeerID?, orChangeOf digest: UInt64, within patience: Duration) async -> Bool {
-        let deadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
+    package func waitForPath(to other: PeerID?, orChangeOf digest: UInt64, within timeout: Duration) async -> Bool {
+        let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
         if isObserver, let other, !isConnected(to: other) { life.transport?.connect(to: other) }
         return await changes.wait(until: deadline) {
             if routing.digest != digest { return true }

@@ -155,15 +155,17 @@ package final class PeerLife: Sendable {
     /// - Throws: `.notRunning`, `.shuttingDown` or `CancellationError`.
     package func started() async throws {
         if isOpen.load(ordering: .acquiring) { return }
-        let ends = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
+        let waitDeadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
         while true {
             switch now {
             case .running, .alone, .stopping: return
             case .stopped: throw EngineError(.shuttingDown, "The peer has stopped.")
             case .searching:
-                guard await changes.wait(until: waitingEnds(ends), for: { !isSearching }) else { return try Task.checkCancellation() }
+                guard await changes.wait(until: waitingEnds(waitDeadline), for: { !isSearching }) else {
+                    return try Task.checkCancellation()
+                }
             case .idle, .starting:
-                guard await changes.wait(until: ends, for: { !isAboutToStart }) else {
+                guard await changes.wait(until: waitDeadline, for: { !isAboutToStart }) else {
                     try Task.checkCancellation()
                     warnIfIdle()
                     throw EngineError(

@@ -69,8 +69,8 @@ package struct RedisAddress: Sendable, Hashable {
 
     package static let oneServer = "the tier needs the address of one server, or a host name or proxy that always points to the primary"
 
-    private static func problem(_ what: String) -> InvalidRedisURL {
-        InvalidRedisURL(description: "the URL \(what); the format is redis://user:password@host:6379/0")
+    private static func problem(_ reason: String) -> InvalidRedisURL {
+        InvalidRedisURL(description: "the URL \(reason); the format is redis://user:password@host:6379/0")
     }
 
     /// Decodes percent escapes.

@@ -173,9 +173,9 @@ package final class RegionLink: Sendable {
     /// The buckets of all unacknowledged changes, which a leaving peer hands off to the other members.
     var untold: BucketSet {
         state.withLock { state in
-            var untold = state.ledger.buckets
-            untold.formUnion(state.debt.all)
-            return untold
+            var pending = state.ledger.buckets
+            pending.formUnion(state.debt.all)
+            return pending
         }
     }
 
@@ -192,13 +192,13 @@ package final class RegionLink: Sendable {
         }
         guard let observer else { return }
         let started = tasks.withLock(\.self).start {
-            let isThere = await observer.isAnswered()
-            let isNews = self.state.withLock { state in
+            let didRespond = await observer.isAnswered()
+            let didChange = self.state.withLock { state in
                 state.isProbing = false
-                return state.heard(isThere, at: self.now)
+                return state.heard(didRespond, at: self.now)
             }
-            self.log(isThere, isNews)
-            if isThere { self.advance() }
+            self.log(didRespond, didChange)
+            if didRespond { self.advance() }
         }
         if started == nil { state.withLock { $0.isProbing = false } }
     }
@@ -212,9 +212,9 @@ package final class RegionLink: Sendable {
 
     /// Starts sending as many batches as the limits allow.
     func advance() {
-        while let (telling, observer) = take(at: self.now) {
-            let started = tasks.withLock(\.self).start { await self.tell(telling, observer) }
-            if started == nil { return ended(telling, untold: telling) }
+        while let (delivery, observer) = take(at: self.now) {
+            let started = tasks.withLock(\.self).start { await self.tell(delivery, observer) }
+            if started == nil { return ended(delivery, untold: delivery) }
         }
     }
 
@@ -235,16 +235,16 @@ package final class RegionLink: Sendable {
         }
     }
 
-    private func tell(_ telling: Telling, _ observer: RemoteRegion) async {
-        var untold: Telling?
-        switch telling {
-        case .buckets(let buckets): if await !observer.outdate(buckets) { untold = telling }
+    private func tell(_ delivery: Telling, _ observer: RemoteRegion) async {
+        var undelivered: Telling?
+        switch delivery {
+        case .buckets(let buckets): if await !observer.outdate(buckets) { undelivered = delivery }
         case .changes(let batch):
             let rest = await tell(batch, observer)
-            if !rest.isEmpty { untold = .changes(rest) }
+            if !rest.isEmpty { undelivered = .changes(rest) }
         }
-        ended(telling, untold: untold)
-        if untold == nil { advance() }
+        ended(delivery, untold: undelivered)
+        if undelivered == nil { advance() }
     }
 
     /// Sends a batch, and returns the part of it that was not acknowledged.
@@ -294,34 +294,34 @@ package final class RegionLink: Sendable {
         }
     }
 
-    /// - Parameter untold: The part of the batch that was not acknowledged, or `nil` if all of it was.
-    private func ended(_ telling: Telling, untold: Telling?) {
+    /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
+    private func ended(_ delivery: Telling, untold undelivered: Telling?) {
         let now = now, lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
-        let isAnswer = untold == nil || (untold?.keyCount ?? 0) < telling.keyCount
-        let isNews = state.withLock { state in
+        let isAnswer = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
+        let didChange = state.withLock { state in
             state.tellings -= 1
-            state.keysTold -= telling.keyCount
-            let isNews = state.heard(isAnswer, at: now), backlog = state.backlog(at: now)
-            switch telling {
+            state.keysTold -= delivery.keyCount
+            let didChange = state.heard(isAnswer, at: now), backlog = state.backlog(at: now)
+            switch delivery {
             case .changes(let batch):
-                if case .changes(let rest)? = untold { state.ledger.putBack(rest) }
-                let told = batch.without(untold.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
-                _ = state.ledger.told(told)
-                let late = max(backlog, told.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
+                if case .changes(let rest)? = undelivered { state.ledger.putBack(rest) }
+                let delivered = batch.without(undelivered.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
+                _ = state.ledger.told(delivered)
+                let late = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
                 // The other region's databases may be just as late as this batch was, so invalidate its buckets again later.
-                if late > Self.lateAfter { state.debt.tellAgain(told.buckets, late: late, lag: lag, at: now) }
-            case .buckets: if untold == nil { state.debt.told(at: now, lag: max(lag, backlog)) } else { state.debt.putBack(at: now) }
+                if late > Self.lateAfter { state.debt.tellAgain(delivered.buckets, late: late, lag: lag, at: now) }
+            case .buckets: if undelivered == nil { state.debt.told(at: now, lag: max(lag, backlog)) } else { state.debt.putBack(at: now) }
             }
-            return isNews
+            return didChange
         }
-        log(isAnswer, isNews)
+        log(isAnswer, didChange)
     }
 
-    private func log(_ isTold: Bool, _ isNews: Bool) {
-        if !isNews || cluster.tasks.isStopped { return }
+    private func log(_ isReachable: Bool, _ didChange: Bool) {
+        if !didChange || cluster.tasks.isStopped { return }
         logger.log(
-            level: isTold ? .info : .warning,
-            isTold ? "Remote region is reachable; sending invalidations" : "Remote region is unreachable; queuing invalidations"
+            level: isReachable ? .info : .warning,
+            isReachable ? "Remote region is reachable; sending invalidations" : "Remote region is unreachable; queuing invalidations"
         )
     }
 

@@ -63,7 +63,7 @@ package final class Regions: Plugin, WriteObserver {
     /// Invalidates the recently replicated buckets of dead owners, which may not have sent their last writes. Every replica does this,
     /// because the new owner may have just joined and lack those writes, and because a peer can die after handing off its slots.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
-        let untold = recent.withLock { recent in
+        let pending = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }
             // A peer that has just joined was alone before, so it does not know the previous owners. Treat all of its slots as moved.
             if before.members.count == 1, routing.placement.members.count > 1 {
@@ -71,7 +71,7 @@ package final class Regions: Plugin, WriteObserver {
             }
             return recent.left { routing.view?.member($0)?.status == .dead }
         }
-        for link in links { link.owe(untold) }
+        for link in links { link.owe(pending) }
     }
 
     // MARK: Leaving
@@ -84,10 +84,10 @@ package final class Regions: Plugin, WriteObserver {
         }
         let copied = recent.withLock { $0.buckets }
         for link in links {
-            var untold = link.untold
-            if !link.isReached { untold.formUnion(copied) }
-            if untold.isEmpty { continue }
-            _ = await cluster.askMembers(Message(.owe, cache: Array(link.name.utf8), body: untold.bytes))
+            var pending = link.untold
+            if !link.isReached { pending.formUnion(copied) }
+            if pending.isEmpty { continue }
+            _ = await cluster.askMembers(Message(.owe, cache: Array(link.name.utf8), body: pending.bytes))
         }
     }
 }

@@ -26,7 +26,7 @@ struct RemoteRegion: Sendable {
         let answer = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionAnswer> in
             guard case .ask(let owner) = step else { return .done(RegionAnswer.none) }
             switch await cluster.call(owner, message, patience: cluster.requestPatience) {
-            case .outdated(let known, let isUnsure): return .done(isUnsure ? .unsure(known) : .done(known))
+            case .outdated(let known, let mayConflict): return .done(mayConflict ? .unsure(known) : .done(known))
             case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
             case .refused(.overtaken): return .done(.overtaken)
             // The change is sent again later.

@@ -27,16 +27,16 @@ package final class CacheTier: BackingStore {
     }
 
     package func whenWritten(_ key: HeldKey, _ next: @escaping @Sendable () -> Void) {
-        let waits = tier.state.withLock { !$0.link.isUnavailable && $0.ledger.wait(for: key, next) }
-        if waits { tier.tell() } else { next() }
+        let mustWait = tier.state.withLock { !$0.link.isUnavailable && $0.ledger.wait(for: key, next) }
+        if mustWait { tier.tell() } else { next() }
     }
 
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
-        let waits = tier.state.withLock { state in
+        let mustWait = tier.state.withLock { state in
             state.ledger.clear(cache, upTo: stamp)
             return !state.link.isUnavailable && state.ledger.wait(for: cache, next)
         }
-        if waits { tier.tell() } else { next() }
+        if mustWait { tier.tell() } else { next() }
     }
 
     // MARK: Reads
@@ -58,16 +58,16 @@ package final class CacheTier: BackingStore {
         let now = cache.cluster.milliseconds
         // If the record comes from an earlier cluster whose clock was ahead, shorten its TTL by the difference.
         let ahead = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
-        let left = end.map { $0 > now + ahead ? $0 - now - ahead : 0 }
-        let isGood = cache.takes(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
-        guard left != 0, isGood else {
+        let remaining = end.map { $0 > now + ahead ? $0 - now - ahead : 0 }
+        let isValid = cache.takes(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
+        guard remaining != 0, isValid else {
             cache.counters.add(.tierMisses)
-            return isGood ? .nothing : .unknown
+            return isValid ? .nothing : .unknown
         }
         cache.counters.add(.tierHits)
         let age = now > lease.stamp.milliseconds ? now - lease.stamp.milliseconds : 0
-        let ttl = left.map { Duration(milliseconds: $0 + age) }
-        var loaded = LoadedValue(Found(bytes: ByteBuffer(bytes: value), stamp: lease.stamp, ttlMilliseconds: left, source: .own))
+        let ttl = remaining.map { Duration(milliseconds: $0 + age) }
+        var loaded = LoadedValue(Found(bytes: ByteBuffer(bytes: value), stamp: lease.stamp, ttlMilliseconds: remaining, source: .own))
         loaded.isStored = owner.fill(.value(loaded.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
         return .found(loaded)
     }
@@ -80,22 +80,22 @@ extension Tier {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
         let held = HeldKey(key, of: cache)
-        let asked = state.withLock { state -> (name: String, floor: TierFloor?)? in
+        let expected = state.withLock { state -> (name: String, floor: TierFloor?)? in
             state.link.isUp && !state.ledger.covers(held) ? (name: state.name, floor: state.floors[cache.index]) : nil
         }
-        guard let asked else { return nil }
+        guard let expected else { return nil }
         let keys = [names.entry(key.bytes), names.floor]
         guard let values = await call({ try await $0.read(keys) }) else { return nil }
         guard values.count == keys.count else {
             refuse("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
             return nil
         }
-        let there = TierFloor(values[1], in: asked.name)
+        let storedWatermark = TierFloor(values[1], in: expected.name)
         // The watermark was evicted or changed, for example because other peers found an older dataset. Check it at the next tick.
-        if there == nil || there != asked.floor { state.withLock { $0.looksAt = .min } }
-        guard let floor = there ?? (values[1] == nil ? asked.floor : nil) else { return nil }
-        guard let record = values[0].flatMap(TierRecord.init), record.stamp > floor.stamp else { return .nothing }
-        if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(floor.state) { return .nothing }
+        if storedWatermark == nil || storedWatermark != expected.floor { state.withLock { $0.looksAt = .min } }
+        guard let watermark = storedWatermark ?? (values[1] == nil ? expected.floor : nil) else { return nil }
+        guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .nothing }
+        if case .value(_, _, _, let state) = record.content, state != TierRecord.fingerprint(watermark.state) { return .nothing }
         return .record(record)
     }
 }

@@ -80,9 +80,9 @@ package final class RedisTierStore: TierBackend {
         let connections = try connected()
         var commands = RedisCommands()
         for entry in entries {
-            let life = entry.lifetime.map { max(1, $0.nanosecondsSaturating / 1_000_000) } ?? 0
+            let ttlMilliseconds = entry.lifetime.map { max(1, $0.nanosecondsSaturating / 1_000_000) } ?? 0
             commands.append(
-                Array("EVALSHA".utf8), connections.script, [UInt8(ascii: "1")], entry.key, entry.value, Array("\(life)".utf8))
+                Array("EVALSHA".utf8), connections.script, [UInt8(ascii: "1")], entry.key, entry.value, Array("\(ttlMilliseconds)".utf8))
         }
         var hasRoom = true
         let answers = try await connections.writes.send(commands).map { reply in
@@ -122,9 +122,9 @@ package final class RedisTierStore: TierBackend {
             let rest = replies.dropFirst(logins)
             var info = try Self.info(rest.prefix(2))
             if Self.isCluster(info) {
-                var question = RedisCommands()
-                question.append("CLUSTER", "INFO")
-                info.merge(try Self.info(try await connection.send(question))) { old, _ in old }
+                var clusterQuery = RedisCommands()
+                clusterQuery.append("CLUSTER", "INFO")
+                info.merge(try Self.info(try await connection.send(clusterQuery))) { old, _ in old }
             }
             let state = try Self.state(info)
             if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.problem(error) }
@@ -189,12 +189,12 @@ package final class RedisTierStore: TierBackend {
     /// Logs that the server is full, at most once a minute.
     private func warnOfRoom() {
         let now = ClusterClock.monotonicNanoseconds
-        let warns = warnedAt.withLock { last in
+        let shouldWarn = warnedAt.withLock { last in
             guard last.map({ now - $0 > 60_000_000_000 }) ?? true else { return false }
             last = now
             return true
         }
-        if warns {
+        if shouldWarn {
             logger.warning(
                 "Tier server is out of memory; set its maxmemory-policy to allkeys-lru (Dragonfly: --cache_mode=true)")
         }

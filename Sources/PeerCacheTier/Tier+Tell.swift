@@ -14,19 +14,19 @@ extension Tier {
     package func found() {
         let caches = caches.all.filter { part(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
-        let pause = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
-        let (looked, isMissing, name) = state.withLock { state -> ([UntypedCache], Bool, String) in
+        let checkInterval = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
+        let (checked, isMissing, name) = state.withLock { state -> ([UntypedCache], Bool, String) in
             let now = ClusterClock.monotonicNanoseconds
             guard state.link.isUp, !state.isFounding else { return ([], false, "") }
             let missing = caches.filter { state.floors[$0.index] == nil }
             guard !missing.isEmpty || now >= state.looksAt else { return ([], false, "") }
-            if missing.isEmpty { state.looksAt = now + pause }
+            if missing.isEmpty { state.looksAt = now + checkInterval }
             state.isFounding = !missing.isEmpty
             return (missing.isEmpty ? caches : missing, !missing.isEmpty, state.name)
         }
-        guard !looked.isEmpty else { return }
+        guard !checked.isEmpty else { return }
         let task = tasks.start {
-            await self.found(looked, name)
+            await self.found(checked, name)
             if isMissing { self.state.withLock { $0.isFounding = false } }
             self.tell()
         }
@@ -68,13 +68,13 @@ extension Tier {
 
     /// Starts sending the outbox, unless the store is down or a send is already running.
     package func tell() {
-        let begins = state.withLock { state in
+        let shouldStart = state.withLock { state in
             // Wait for missing watermarks, because an entry written before its watermark would end up below it.
             guard state.link.isUp, !state.isTelling, !state.isFounding, !state.ledger.isEmpty else { return false }
             state.isTelling = true
             return true
         }
-        guard begins else { return }
+        guard shouldStart else { return }
         if tasks.start({ await self.tellAll() }) == nil { state.withLock { $0.isTelling = false } }
     }
 
@@ -83,9 +83,9 @@ extension Tier {
             let (batch, floors) = state.withLock { state in
                 let batch = state.link.isUp ? state.ledger.take() : .init()
                 if batch.isEmpty { state.isTelling = false }
-                for floor in batch.floors {
-                    let known = state.floors[floor.cache] ?? TierFloor(stamp: .zero, state: state.name)
-                    state.floors[floor.cache] = TierFloor(stamp: max(known.stamp, floor.stamp), state: known.state)
+                for pendingClear in batch.floors {
+                    let known = state.floors[pendingClear.cache] ?? TierFloor(stamp: .zero, state: state.name)
+                    state.floors[pendingClear.cache] = TierFloor(stamp: max(known.stamp, pendingClear.stamp), state: known.state)
                 }
                 return (batch, state.floors)
             }
@@ -137,8 +137,8 @@ extension Tier {
         let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
-        let life = found.ttlMilliseconds.map { min(Duration(milliseconds: $0), keepFor) } ?? keepFor
-        return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: life + Self.lateFor)
+        let lifetime = found.ttlMilliseconds.map { min(Duration(milliseconds: $0), keepFor) } ?? keepFor
+        return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.lateFor)
     }
 
     private func write(_ entries: [TierWrite]) async -> Bool {
@@ -161,10 +161,12 @@ extension Tier {
         // The clocks of connected peers differ by much less than this margin.
         let now = cluster.milliseconds + 500
         let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
-            guard let there = value.flatMap(TierRecord.init), there.stamp.milliseconds > now, var record = TierRecord(entry.value) else {
+            guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.milliseconds > now,
+                var record = TierRecord(entry.value)
+            else {
                 return nil
             }
-            record.stamp = there.stamp.successor
+            record.stamp = storedRecord.stamp.successor
             return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)
         }
         if entries.isEmpty { return true }

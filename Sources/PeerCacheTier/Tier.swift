@@ -153,13 +153,13 @@ package final class Tier: Plugin {
     /// Enforces timeouts, reconnects, and starts any pending work. Called every 100 ms.
     package func tick() {
         let now = ClusterClock.monotonicNanoseconds
-        let (isLate, connects) = state.withLock { state in
-            let isLate =
+        let (hasTimedOut, shouldConnect) = state.withLock { state in
+            let hasTimedOut =
                 state.calls.contains { $0.value.end < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
-            return (isLate, !isLate && !state.isStopped && state.link.connects(at: now))
+            return (hasTimedOut, !hasTimedOut && !state.isStopped && state.link.connects(at: now))
         }
-        if isLate { return failed("the store did not respond in time") }
-        if connects {
+        if hasTimedOut { return failed("the store did not respond in time") }
+        if shouldConnect {
             let task = tasks.start { await self.connect() }
             state.withLock { $0.connecting = task }
         }
@@ -197,13 +197,13 @@ package final class Tier: Plugin {
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
     /// - Parameter isFirst: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
     private func failed(_ reason: String, if isFirst: (State) -> Bool = { _ in true }) {
-        let (calls, connecting, waiters, isNews): ([Call], UInt64?, [Outbox.Waiter], Bool) = state.withLock { state in
+        let (calls, connecting, waiters, isNewFailure): ([Call], UInt64?, [Outbox.Waiter], Bool) = state.withLock { state in
             guard isFirst(state) else { return ([], nil, [], false) }
-            let isNews = !state.isStopped && (state.link.isUp || state.reason != reason)
+            let isNewFailure = !state.isStopped && (state.link.isUp || state.reason != reason)
             state.reason = reason
             state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: .random(in: 0..<1))
             defer { (state.calls, state.connecting) = ([:], nil) }
-            return (Array(state.calls.values), state.connecting, state.ledger.releaseWaiters(), isNews)
+            return (Array(state.calls.values), state.connecting, state.ledger.releaseWaiters(), isNewFailure)
         }
         linkChanges.notify()
         for call in calls {
@@ -213,7 +213,7 @@ package final class Tier: Plugin {
         if let connecting { tasks.cancel(connecting) }
         for waiter in waiters { waiter() }
         let message: Logger.Message = "Tier is unavailable; continuing without it and retrying"
-        logger.log(level: isNews ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
+        logger.log(level: isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 
     /// Waits up to one second until all changes have been written to the store, or the store is unreachable.

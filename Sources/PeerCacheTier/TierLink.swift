@@ -47,10 +47,10 @@ struct TierLink: Sendable {
             lastOutage = (outage(at: now) ?? now, nil)
             if now - since >= Self.recovery { failures = 0 }
         }
-        let pause = min(Self.pauseMax, Self.pauseMin << Int64(min(failures, 10)))
+        let backoff = min(Self.pauseMax, Self.pauseMin << Int64(min(failures, 10)))
         failures += 1
         isStarting = false
-        phase = .down(retryAt: now + pause / 2 + Int64(Double(pause / 2) * jitter))
+        phase = .down(retryAt: now + backoff / 2 + Int64(Double(backoff / 2) * jitter))
     }
 
     /// Returns the start of the last outage if it is ongoing or ended within a minute. Other peers may still have unsent changes from it.

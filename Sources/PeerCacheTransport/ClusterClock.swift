@@ -58,9 +58,9 @@ package final class ClusterClock: Sendable {
     }
 
     /// Returns the monotonic time that drives ``time``, adjusted by the test clock if there is one.
-    private static func counted(_ now: Int64, _ played: PlayedTime?) -> Int64 {
-        guard let played else { return now }
-        return played.standsStill ? played.moved() : now &+ played.moved()
+    private static func counted(_ now: Int64, _ testClock: PlayedTime?) -> Int64 {
+        guard let testClock else { return now }
+        return testClock.standsStill ? testClock.moved() : now &+ testClock.moved()
     }
 
     private var counted: Int64 { Self.counted(Self.monotonicNanoseconds, played) }

@@ -128,12 +128,12 @@ extension PeerTransport {
     private func noteShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
         let now = ClusterClock.monotonicNanoseconds
-        let isDue = state.withLock { state in
+        let shouldWarn = state.withLock { state in
             guard state.shortageNotedAt.map({ now - $0 >= 60_000_000_000 }) ?? true else { return false }
             state.shortageNotedAt = now
             return true
         }
-        if isDue { configuration.logger.warning("Cannot open more connections: \(shortage)") }
+        if shouldWarn { configuration.logger.warning("Cannot open more connections: \(shortage)") }
         return true
     }
 
@@ -159,19 +159,19 @@ extension PeerTransport {
 
     private func keep(_ channel: any Channel) -> Bool {
         let key = ObjectIdentifier(channel)
-        let isKept = state.withLock { state in
+        let isTracked = state.withLock { state in
             guard !state.isStopped else { return false }
             state.children[key] = channel
             return true
         }
-        if isKept {
+        if isTracked {
             checkDescriptors(opening: channel)
             channel.closeFuture.whenComplete { _ in
                 self.state.withLock { $0.children[key] = nil }
                 self.directory.changes.notify()
             }
         }
-        return isKept
+        return isTracked
     }
 }
 

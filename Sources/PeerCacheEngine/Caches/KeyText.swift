@@ -15,8 +15,8 @@ package struct KeyText: CustomStringConvertible {
 
     private func text(of shown: ArraySlice<UInt8>) -> String? {
         // Truncation may have split a UTF-8 sequence, so drop up to three more bytes.
-        for cut in 0..<(shown.count < bytes.count ? 4 : 1) {
-            guard let text = String(validating: shown.dropLast(cut), as: UTF8.self) else { continue }
+        for trimmed in 0..<(shown.count < bytes.count ? 4 : 1) {
+            guard let text = String(validating: shown.dropLast(trimmed), as: UTF8.self) else { continue }
             return text.isForPeople ? text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() : nil
         }
         return nil

@@ -1,8 +1,8 @@
 extension WireMiss {
 
-    init(_ fate: KeyFate) {
+    init(_ cause: KeyFate) {
         self =
-            switch fate {
+            switch cause {
             case .expired: .expired
             case .evicted: .evicted
             case .removed: .removed
@@ -31,16 +31,16 @@ extension UntypedCache {
 
     /// Returns the reason for a miss on a key that this peer owns.
     package func missReason(_ key: HashedKey) -> WireMiss {
-        if let past = past(key) { return WireMiss(past.fate) }
+        if let removal = past(key) { return WireMiss(removal.fate) }
         return lostOwners.covers(key.slot, copies: options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
     }
 
     /// Records a miss by a local caller.
     /// - Parameters:
     ///   - source: Either `loaded` or `absent`.
-    ///   - told: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``trail``.
-    func missed(_ key: HashedKey, _ source: ValueSource, _ told: WireMiss?) {
-        let reason = told ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : trail.lastMiss(key.hash))
+    ///   - reported: The reason given by the owner or the codec. If `nil`, it comes from the local store or from the ``trail``.
+    func missed(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
+        let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : trail.lastMiss(key.hash))
         counters.add(reason?.counter ?? .missedUntold)
         trail.note(key.hash, source, reason)
     }
@@ -50,8 +50,8 @@ extension UntypedCache {
         let info = key.withView(heldInfo).flatMap { cluster.isOver($0.expiry) ? nil : $0 }
         if let info, !info.isTombstone { return .stored(info.stamp, ttlMilliseconds: millisecondsLeft(info)) }
         let now = cluster.milliseconds
-        let age = past(key).map { past in
-            past.stamp.map { now - min(now, $0.milliseconds) } ?? UInt64(max(0, past.at.distance(to: Tick(milliseconds: now))))
+        let age = past(key).map { removal in
+            removal.stamp.map { now - min(now, $0.milliseconds) } ?? UInt64(max(0, removal.at.distance(to: Tick(milliseconds: now))))
                 * Tick.milliseconds
         }
         return .missing(missReason(key), millisecondsAgo: age, removal: info?.stamp ?? .zero)
@@ -80,12 +80,12 @@ final class LostOwners: Sendable {
     /// - Parameter now: The current time, in milliseconds since 1970.
     func follow(_ view: MembershipView, after before: Routing, now: UInt64) {
         let placed = Set(before.view?.placed.map(\.id) ?? [])
-        let died = view.members.filter { $0.status == .dead && placed.contains($0.record.id) }.map(\.record.id)
-        if died.isEmpty { return }
+        let newlyDead = view.members.filter { $0.status == .dead && placed.contains($0.record.id) }.map(\.record.id)
+        if newlyDead.isEmpty { return }
         let until = now + Self.rememberedMilliseconds
         state.withLock { state in
             state.forget(now: now)
-            for peer in died { state.dead[peer] = until }
+            for peer in newlyDead { state.dead[peer] = until }
             state.placements.append((before.placement, until))
             if state.placements.count > Self.placementsMax { state.placements.removeFirst() }
         }
@@ -97,8 +97,8 @@ final class LostOwners: Sendable {
             if state.placements.isEmpty { return false }
             state.forget(now: now)
             return state.placements.contains { placement in
-                let holders = placement.before.peers(of: slot, copies: copies)
-                return !holders.isEmpty && holders.allSatisfy { state.dead[$0] != nil }
+                let replicaIDs = placement.before.peers(of: slot, copies: copies)
+                return !replicaIDs.isEmpty && replicaIDs.allSatisfy { state.dead[$0] != nil }
             }
         }
     }

@@ -28,12 +28,12 @@ extension UntypedCache {
         }
         var page = Page(cursor)
         for answer in answers { page.add(answer, secret) }
-        let doubtful = page.doubtful
-        if !doubtful.isEmpty {
+        let incomplete = page.doubtful
+        if !incomplete.isEmpty {
             // Some slots are being transferred, and a former replica keeps such a slot until the new one is complete. Two passes therefore
             // find every key: either the former replica lists it in the first pass, or the new one does in the second.
             for _ in 0..<2 {
-                guard let more = try await ask(WireListing(next: cursor, slots: doubtful), routing, deadline, silentMax: 0) else {
+                guard let more = try await ask(WireListing(next: cursor, slots: incomplete), routing, deadline, silentMax: 0) else {
                     return nil
                 }
                 for answer in more { page.add(answer, secret, counts: false) }
@@ -50,10 +50,11 @@ extension UntypedCache {
             }
         }
         if !open.isEmpty {
-            let asked = open
-            for (place, isHeld) in try await loadMany(count: asked.count, { try await self.consistency.readHeld(asked[$0]) != nil })
-            where isHeld {
-                keys.append(asked[place].bytes)
+            let candidates = open
+            for (position, isCached) in try await loadMany(
+                count: candidates.count, { try await self.consistency.readHeld(candidates[$0]) != nil })
+            where isCached {
+                keys.append(candidates[position].bytes)
             }
         }
         return (keys, end)
@@ -85,12 +86,12 @@ extension UntypedCache {
         let value = wanted.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
             for member in routing.present { group.addTask { try await self.ask(member, value, routing.digest, deadline) } }
-            var answers: [WireListing] = [], silent = 0
+            var answers: [WireListing] = [], unresponsiveCount = 0
             if !cluster.isObserver {
-                if let own = listing(wanted, placement: routing.digest) { answers.append(own) } else { silent += 1 }
+                if let own = listing(wanted, placement: routing.digest) { answers.append(own) } else { unresponsiveCount += 1 }
             }
-            for try await answer in group { if let answer { answers.append(answer) } else { silent += 1 } }
-            return silent > silentMax || answers.isEmpty ? nil : answers
+            for try await answer in group { if let answer { answers.append(answer) } else { unresponsiveCount += 1 } }
+            return unresponsiveCount > silentMax || answers.isEmpty ? nil : answers
         }
     }
 

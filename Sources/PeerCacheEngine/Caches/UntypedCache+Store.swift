@@ -167,16 +167,16 @@ extension UntypedCache {
         _ key: KeyView, upTo limit: Int, for reader: PeerID?, now: Tick, orExpired: Bool = false, withTags: Bool = false,
         _ body: (EntryInfo, RawSpan, UInt64) -> Void
     ) -> Bool {
-        var noted: (stamp: Stamp, near: UInt64)?
+        var registration: (stamp: Stamp, near: UInt64)?
         // The content is read without the store's lock, so register the reader first. Any later write then sends it an invalidation. A
         // write between the two steps is detected by comparing the stamps.
         if let reader, let info = heldInfo(key), !info.isTombstone, info.valueBytes <= limit {
-            noted = (info.stamp, share(key.hash, info.stamp, with: reader))
+            registration = (info.stamp, share(key.hash, info.stamp, with: reader))
         }
         return store.visit(
             id(key.hash), key.bytes.bytes, now: orExpired ? now : freshness(at: now), upTo: limit, withTags: withTags
         ) { info, value in
-            body(info, value, noted?.stamp == info.stamp ? noted?.near ?? 0 : 0)
+            body(info, value, registration?.stamp == info.stamp ? registration?.near ?? 0 : 0)
         }
     }
 

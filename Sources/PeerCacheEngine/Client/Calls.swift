@@ -17,11 +17,11 @@ extension UntypedCache {
     /// - Parameters:
     ///   - orExpired: Whether to accept an expired value that is being kept for `staleFor`.
     ///   - onlyIfSmall: Whether a value that would be sent in chunks counts as absent.
-    package func fetch(_ key: HashedKey, from holder: PeerID, patience: Patience, orExpired: Bool = false, onlyIfSmall: Bool = false) async
+    package func fetch(_ key: HashedKey, from replica: PeerID, patience: Patience, orExpired: Bool = false, onlyIfSmall: Bool = false) async
         -> Fetched
     {
         switch await cluster.call(
-            holder, message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes), patience: patience)
+            replica, message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes), patience: patience)
         {
         case .value(let found, _, _) where cluster.clock.accepts(found.stamp): .held(found)
         case .absent(let known, _) where cluster.clock.accepts(known): .absent(known)

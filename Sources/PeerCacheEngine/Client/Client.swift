@@ -10,7 +10,7 @@ extension UntypedCache {
         let found: Found?
         var reason = reason
         switch try await outcome(key, offers: false) {
-        case .found(let held): found = held
+        case .found(let stored): found = stored
         // The owner has no loader, so it has granted the lease to this peer.
         case .lease(let lease):
             reason = reason ?? lease.miss
@@ -181,9 +181,11 @@ extension FastCache {
             switch step {
             case .ask(let owner) where owner == routing.me: return try await readHere(key, offers: offers)
             case .ask(let owner): return try await read(key, at: owner, routing, offers: offers, deadline)
-            case .askCopies(let silent):
-                if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(.found(found)) }
-                return .failed(.heldNowhere(isReached: cluster.isReached(silent)))
+            case .askCopies(let unresponsive):
+                if let found = try await readElsewhere(key, routing, silent: unresponsive, deadline: deadline) {
+                    return .done(.found(found))
+                }
+                return .failed(.heldNowhere(isReached: cluster.isReached(unresponsive)))
             case .load, .wait, .fail:
                 if cluster.isObserver, cache.loader == nil, !offers, routing.placement.isEmpty { throw client.nobodyOwns }
                 cache.trail.note(key.hash, .absent, .ownerLost)
@@ -226,10 +228,10 @@ extension FastCache {
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
         let loader: Request.Loader = offers ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
         // Even without a loader, the owner may be waiting for another caller's `getOrLoad`. The deadline applies only if it is unresponsive.
-        var patience = cache.loadPatience
-        if loader == .owner { patience.silenceDeadline = deadline.nanoseconds }
+        var callTimeout = cache.loadPatience
+        if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
         let message = cache.message(.get(loadedBy: loader, keepsNear: cache.keepsNear), key: key.bytes)
-        let response = await cluster.call(owner, message, patience: patience, leavesSilent: true)
+        let response = await cluster.call(owner, message, patience: callTimeout, leavesSilent: true)
         cache.trail.note(key.hash, ifMissed: response)
         switch response {
         case .value(var found, let nearNumber, _):
@@ -251,12 +253,12 @@ extension FastCache {
             step, routing, deadline -> KeyClient.Attempt<Found?> in
             switch step {
             case .ask(let owner) where owner == routing.me:
-                guard let look = await cache.owner.look(at: key) else { return notServing() }
-                return .done(look.found)
+                guard let versioned = await cache.owner.look(at: key) else { return notServing() }
+                return .done(versioned.found)
             case .ask(let owner): return try await readHeld(key, at: owner, routing, deadline)
-            case .askCopies(let silent):
-                if let found = try await readElsewhere(key, routing, silent: silent, deadline: deadline) { return .done(found) }
-                return .failed(.heldNowhere(isReached: cluster.isReached(silent)))
+            case .askCopies(let unresponsive):
+                if let found = try await readElsewhere(key, routing, silent: unresponsive, deadline: deadline) { return .done(found) }
+                return .failed(.heldNowhere(isReached: cluster.isReached(unresponsive)))
             case .load, .wait, .fail:
                 if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
                 if cluster.isObserver, routing.placement.isEmpty { throw client.nobodyOwns }
@@ -271,9 +273,9 @@ extension FastCache {
     ) async throws -> KeyClient.Attempt<Found?> {
         let message = cache.message(.look(isReadOnly: true, wantsTurn: false), key: key.bytes)
         switch await cluster.call(owner, message, patience: Patience(deadline), leavesSilent: true) {
-        case .look(let look):
-            giveBack(look, of: key, to: owner)
-            return .done(look.found)
+        case .look(let versioned):
+            giveBack(versioned, of: key, to: owner)
+            return .done(versioned.found)
         case .noLoader: return .done(nil)  // The owner does not know the cache, so it has stored nothing.
         case .refused(.overtaken): return .failed(.overtaken)
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
@@ -310,13 +312,14 @@ extension FastCache {
                 "Key owner is not responding", metadata: [LogKey.peer.rawValue: "\(silent)", LogKey.cache.rawValue: "\(cache.name)"])
         }
         let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes), owner = silent ?? routing.owner(key.hash)
-        for holder in routing.holders(key.hash, copies: cache.options.copies) where holder != silent {
+        for replica in routing.holders(key.hash, copies: cache.options.copies) where replica != silent {
             var found: Found?
-            if holder == routing.me {
+            if replica == routing.me {
                 // The local replica is unusable if it has been disconnected from the owner for long, because it may have missed removals.
                 let isCurrent = owner.map { $0 == cluster.me || cluster.isReached($0) } ?? true
                 if cache.owner.mayUseHeld(key.hash), isCurrent { found = cache.held(key, orExpired: orExpired) }
-            } else if case .value(let value, _, _) = await cluster.call(holder, message, patience: Patience(deadline), leavesSilent: true) {
+            } else if case .value(let value, _, _) = await cluster.call(replica, message, patience: Patience(deadline), leavesSilent: true)
+            {
                 found = value
             }
             if var found {
@@ -398,7 +401,7 @@ extension FastCache {
     package func unanswered<Result>(
         _ response: Response, by owner: PeerID, mayHaveWritten: Bool
     ) throws -> KeyClient.Attempt<Result> {
-        let silence = try silence(response, of: owner), mayHaveWritten = mayHaveWritten && silence != .unreachable
+        let reason = try silence(response, of: owner), mayHaveWritten = mayHaveWritten && reason != .unreachable
         let failure: PeerCallError? = if case .unanswered(let failure) = response { failure } else { nil }
         guard !cluster.tasks.isStopped else {
             guard mayHaveWritten else { throw EngineError(.shuttingDown, "The peer has stopped.") }
@@ -409,7 +412,7 @@ extension FastCache {
             mayHaveWritten
             ? EngineError(.indeterminate, "The key's owner (peer \(owner)) did not acknowledge the write.", underlying: failure)
             : EngineError(.peerUnreachable, "The key's owner (peer \(owner)) is unreachable, and no other peer has taken over.")
-        return .failed(.unanswered(silence, mayHaveWritten: mayHaveWritten), error)
+        return .failed(.unanswered(reason, mayHaveWritten: mayHaveWritten), error)
     }
 
     private func tooLate(for owner: PeerID) -> EngineError {

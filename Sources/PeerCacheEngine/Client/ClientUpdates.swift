@@ -3,8 +3,8 @@
 extension UntypedCache {
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write, and its errors are rethrown.
     package func change<Result>(_ key: [UInt8], _ decide: (Found?) throws -> (Change, Result)) async throws -> Result {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { metrics.operations.record(.set, since: began) }
+        let startedAt = ClusterClock.monotonicNanoseconds
+        defer { metrics.operations.record(.set, since: startedAt) }
         // An error from the application's closure is rethrown unchanged, and does not count as a cache failure.
         var thrown: (any Error)?
         do {
@@ -70,17 +70,17 @@ extension FastCache {
     private func changeHere<Result>(
         _ key: HashedKey, _ deadline: Deadline, wantsTurn: Bool, _ decide: (Found?) throws -> (Change, Result)
     ) async throws -> KeyClient.Attempt<Result> {
-        let turn = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn, until: deadline.nanoseconds)
+        let lockToken = await cache.updateQueue.take(key.bytes, isWanted: wantsTurn, until: deadline.nanoseconds)
         // If the wait has timed out, `decide` could see a transaction that is only partly written.
-        if cache.updateQueue.blocksWrite(of: key.bytes, turn: turn) { return notServing() }
-        guard let look = await cache.owner.look(at: key, turn: turn) else { return notServing() }
+        if cache.updateQueue.blocksWrite(of: key.bytes, turn: lockToken) { return notServing() }
+        guard let versioned = await cache.owner.look(at: key, turn: lockToken) else { return notServing() }
         // Release the key's update lock if we return without writing.
-        defer { cache.updateQueue.end(key.bytes, look.turn) }
-        let (change, result) = try decide(look.found)
-        guard case .write(let content, let kept) = change else { return .done(result) }
-        let whole = key.withView { cache.owner.complete(content, keeping: kept, of: $0, seen: look.guardStamp) }
-        guard let whole else { return overtaken() }
-        switch try await cache.owner.write(KeyOwner.Write(content: whole, look: look), to: key, deadline: deadline).step {
+        defer { cache.updateQueue.end(key.bytes, versioned.turn) }
+        let (change, result) = try decide(versioned.found)
+        guard case .write(let content, let preserved) = change else { return .done(result) }
+        let completed = key.withView { cache.owner.complete(content, keeping: preserved, of: $0, seen: versioned.guardStamp) }
+        guard let completed else { return overtaken() }
+        switch try await cache.owner.write(KeyOwner.Write(content: completed, look: versioned), to: key, deadline: deadline).step {
         case .copy, .superseded: return .done(result)
         case .overtaken, .tooLate: return overtaken()
         case .refuse: return notServing()
@@ -91,21 +91,21 @@ extension FastCache {
         _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline, wantsTurn: Bool,
         _ decide: (Found?) throws -> (Change, Result)
     ) async throws -> KeyClient.Attempt<Result> {
-        let look: Look
+        let versioned: Look
         switch await cluster.call(
             owner, cache.message(.look(isReadOnly: false, wantsTurn: wantsTurn), key: key.bytes), patience: Patience(deadline))
         {
-        case .look(let seen): look = seen
+        case .look(let seen): versioned = seen
         case .refused(.overtaken): return overtaken()
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), unsettled)
         case let response: return try unanswered(response, by: owner, mayHaveWritten: false)
         }
         var isWritten = false
-        defer { if !isWritten { giveBack(look, of: key, to: owner) } }
-        let (change, result) = try decide(look.found)
-        guard case .write(let content, let kept) = change else { return .done(result) }
+        defer { if !isWritten { giveBack(versioned, of: key, to: owner) } }
+        let (change, result) = try decide(versioned.found)
+        guard case .write(let content, let preserved) = change else { return .done(result) }
         isWritten = true
-        let request = Request.change(begun: cluster.now, expected: look.guardStamp, turn: look.turn, keeps: kept)
+        let request = Request.change(begun: cluster.now, expected: versioned.guardStamp, turn: versioned.turn, keeps: preserved)
         switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), patience: Patience(deadline)) {
         case .written(let stamp, _): acknowledged(key, stamp, by: owner)
         case .superseded(let stamp): cache.dropNear(key, below: stamp)
@@ -118,8 +118,8 @@ extension FastCache {
     }
 
     /// Releases the update lock at the owner without writing, so that other callers need not wait for it to expire.
-    func giveBack(_ look: Look, of key: HashedKey, to owner: PeerID) {
-        if look.turn != 0 { cluster.post(cache.message(.endTurn(look.turn), key: key.bytes), to: owner) }
+    func giveBack(_ versioned: Look, of key: HashedKey, to owner: PeerID) {
+        if versioned.turn != 0 { cluster.post(cache.message(.endTurn(versioned.turn), key: key.bytes), to: owner) }
     }
 
     private func overtaken<Result>() -> KeyClient.Attempt<Result> {

@@ -23,13 +23,13 @@ extension UntypedCache {
             while true {
                 while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let place = pace.start() {
                     group.addTask {
-                        let began = ClusterClock.monotonicNanoseconds, result: Result<Output, any Error>
+                        let startedAt = ClusterClock.monotonicNanoseconds, result: Result<Output, any Error>
                         do { result = .success(try await find(place)) } catch { result = .failure(error) }
-                        return (place, result, ClusterClock.monotonicNanoseconds - began)
+                        return (place, result, ClusterClock.monotonicNanoseconds - startedAt)
                     }
                 }
-                guard let (place, result, took) = try await group.next() else { break }
-                slowest = max(slowest, took)
+                guard let (place, result, elapsed) = try await group.next() else { break }
+                slowest = max(slowest, elapsed)
                 switch result {
                 case .success(let found):
                     results.append((place, found))
@@ -102,20 +102,20 @@ extension FastCache {
     package func readMany(_ keys: KeyList) async throws -> [ManyAnswer] {
         var answers = [ManyAnswer](repeating: .open, count: keys.count)
         let tokens = cache.keepsNear ? keys.hashes.map(cache.nearToken) : nil
-        var questions: [Questions] = []
-        let missing = findOwn(keys, tokens, &questions, &answers)
-        if questions.count == 1, missing.isEmpty {
-            while let batch = questions[0].next(keys) {
-                take(try await ask(batch, of: questions[0].owner), batch, &questions[0], keys, tokens, &answers)
+        var requests: [Questions] = []
+        let missing = findOwn(keys, tokens, &requests, &answers)
+        if requests.count == 1, missing.isEmpty {
+            while let batch = requests[0].next(keys) {
+                take(try await ask(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &answers)
             }
-        } else if !questions.isEmpty || !missing.isEmpty {
+        } else if !requests.isEmpty || !missing.isEmpty {
             try await withThrowingTaskGroup(of: Part.self) { group in
-                func askNext(_ asked: Int, _ group: inout ThrowingTaskGroup<Part, any Error>) {
-                    guard let batch = questions[asked].next(keys) else { return }
-                    let owner = questions[asked].owner
-                    group.addTask { .answer(try await ask(batch, of: owner), batch, asked: asked) }
+                func askNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<Part, any Error>) {
+                    guard let batch = requests[requestIndex].next(keys) else { return }
+                    let owner = requests[requestIndex].owner
+                    group.addTask { .answer(try await ask(batch, of: owner), batch, asked: requestIndex) }
                 }
-                for asked in questions.indices { askNext(asked, &group) }
+                for requestIndex in requests.indices { askNext(requestIndex, &group) }
                 if !missing.isEmpty {
                     group.addTask {
                         .own(try await cache.loadMany(count: missing.count) { try await cache.read(missing[$0].key) })
@@ -123,9 +123,9 @@ extension FastCache {
                 }
                 while let part = try await group.next() {
                     switch part {
-                    case .answer(let response, let batch, let asked):
-                        take(response, batch, &questions[asked], keys, tokens, &answers)
-                        askNext(asked, &group)
+                    case .answer(let response, let batch, let requestIndex):
+                        take(response, batch, &requests[requestIndex], keys, tokens, &answers)
+                        askNext(requestIndex, &group)
                     case .own(let found):
                         for (place, found) in found {
                             let own = missing[place]
@@ -142,13 +142,13 @@ extension FastCache {
     /// Groups the keys by owner, and reads those that this peer owns from the local store.
     /// - Parameters:
     ///   - tokens: The keys' near-cache tokens from before the read, or `nil` if the near cache is off.
-    ///   - questions: Receives the keys to request from each remote owner.
+    ///   - requests: Receives the keys to request from each remote owner.
     /// - Returns: The locally owned keys that missed.
     private func findOwn(
-        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ questions: inout [Questions], _ answers: inout [ManyAnswer]
+        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [Questions], _ answers: inout [ManyAnswer]
     ) -> [Missing] {
         var own: [Int] = []
-        // Maps an owner's index in the placement to its index in `questions`. Used only for lookups.
+        // Maps an owner's index in the placement to its index in `requests`. Used only for lookups.
         var places: [Int: Int] = [:]
         var (lastOwner, lastPlace) = (-1, 0)
         let routing = cluster.routing, placement = routing.placement, me = routing.myIndex
@@ -158,12 +158,12 @@ extension FastCache {
                 own.append(index)
                 continue
             }
-            if owner != lastOwner { (lastOwner, lastPlace) = (owner, places[owner] ?? questions.count) }
-            if lastPlace == questions.count {
-                questions.append(Questions(owner: placement.members[owner].id))
+            if owner != lastOwner { (lastOwner, lastPlace) = (owner, places[owner] ?? requests.count) }
+            if lastPlace == requests.count {
+                requests.append(Questions(owner: placement.members[owner].id))
                 places[owner] = lastPlace
             }
-            questions[lastPlace].indices.append(index)
+            requests[lastPlace].indices.append(index)
         }
         return own.isEmpty ? [] : readOwn(own, keys, tokens, routing, &answers)
     }
@@ -190,10 +190,10 @@ extension FastCache {
     /// Sends one request. If the response has no values, its keys are read one by one.
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
     private func ask(_ batch: Batch, of owner: PeerID) async throws -> Response {
-        var patience = cache.loadPatience
-        if cache.loader == nil { patience.silenceDeadline = cluster.makeDeadline().nanoseconds }
+        var callTimeout = cache.loadPatience
+        if cache.loader == nil { callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds }
         let message = cache.message(.getMany(keepsNear: cache.keepsNear), body: batch.keys)
-        let response = await cluster.call(owner, message, patience: patience, leavesSilent: true)
+        let response = await cluster.call(owner, message, patience: callTimeout, leavesSilent: true)
         switch response {
         case .loadFailed, .timedOut, .refused(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
             throw cache.error(of: response, from: owner)
@@ -202,11 +202,11 @@ extension FastCache {
     }
 
     private func take(
-        _ response: Response, _ batch: Batch, _ questions: inout Questions, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
+        _ response: Response, _ batch: Batch, _ requests: inout Questions, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
         _ answers: inout [ManyAnswer]
     ) {
         guard case .values(let block, let nearNumber) = response else { return }
-        let isCacheable = cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: questions.owner)
+        let isCacheable = cache.keepsNear && cache.coherence.mayKeep(nearNumber, from: requests.owner)
 
         var hits = 0, misses = 0, isUnloaded = false
         block.withUnsafeReadableBytes { bytes in
@@ -223,22 +223,22 @@ extension FastCache {
                 }
                 guard let value = block.getSlice(at: block.readerIndex + range.lowerBound, length: range.count) else { continue }
                 hits += 1
-                guard isCacheable, let life = item.life else {
+                guard isCacheable, let lifetime = item.life else {
                     answers[index] = .bytes(value)
                     continue
                 }
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
                 let copy = ByteBuffer(bytes: value.readableBytesView)
                 let found = Found(
-                    bytes: copy, stamp: life.stamp, ttlMilliseconds: life.ttlMilliseconds, source: .peer, tags: life.tags)
+                    bytes: copy, stamp: lifetime.stamp, ttlMilliseconds: lifetime.ttlMilliseconds, source: .peer, tags: lifetime.tags)
                 answers[index] = .other(ManyFound(found, keys.key(index), tokens?[index]))
             }
         }
         cache.counters.add(.peerHits, UInt64(hits))
         cache.counters.add(.missedUntold, UInt64(misses))
         // The owner ran out of time or space for the remaining keys. Request them in another batch, or individually if they are few.
-        let left = batch.indices.count - hits - misses
-        guard left > LoadPace.widthMax, hits + misses > 0, !isUnloaded else { return }
-        questions.indices += batch.indices.filter { if case .open = answers[$0] { true } else { false } }
+        let remaining = batch.indices.count - hits - misses
+        guard remaining > LoadPace.widthMax, hits + misses > 0, !isUnloaded else { return }
+        requests.indices += batch.indices.filter { if case .open = answers[$0] { true } else { false } }
     }
 }

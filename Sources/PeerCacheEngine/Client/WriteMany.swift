@@ -16,18 +16,20 @@ extension UntypedCache {
     ///   - start: The monotonic time at which the call began.
     /// - Throws: The first error. Other pairs may have been written.
     package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
-        let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
+        let deadline = deadline(of: pairs, since: start), unwritten = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
         do {
-            _ = try await loadMany(count: left.count) { try await self.write(pairs[left[$0].index], ttl: ttl, jitter, until: deadline) }
-        } catch { throw left.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
+            _ = try await loadMany(count: unwritten.count) {
+                try await self.write(pairs[unwritten[$0].index], ttl: ttl, jitter, until: deadline)
+            }
+        } catch { throw unwritten.contains(where: \.mayBeWritten) ? KeyClient.unsure(error) : error }
     }
 
     /// Like `writeMany`, but a failure affects only its own pair.
     /// - Returns: The error for each pair, or `nil` where the write succeeded.
     package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
-        let deadline = deadline(of: pairs, since: start), left = await sendMany(pairs, ttl: ttl, .none, until: deadline)
+        let deadline = deadline(of: pairs, since: start), unwritten = await sendMany(pairs, ttl: ttl, .none, until: deadline)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
-            for one in left {
+            for one in unwritten {
                 group.addTask {
                     do { try await self.write(pairs[one.index], ttl: ttl, .none, until: deadline) } catch {
                         return (one.index, self.failed(one.mayBeWritten ? KeyClient.unsure(error) : error))
@@ -55,9 +57,9 @@ extension UntypedCache {
     }
 
     private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async throws {
-        let life = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: cluster.clock.reading()) }
+        let pairTTL = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: cluster.clock.reading()) }
         try await Deadline.limit(to: deadline) {
-            if let value = pair.value { _ = try await set(value, ttl: life, under: pair.key) } else { _ = try await remove(pair.key) }
+            if let value = pair.value { _ = try await set(value, ttl: pairTTL, under: pair.key) } else { _ = try await remove(pair.key) }
         }
     }
 
@@ -79,9 +81,11 @@ extension UntypedCache {
                 shares.append((owner, [index]))
             }
         }
-        let patience = Patience(cluster.makeDeadline(at: deadline))
+        let callTimeout = Patience(cluster.makeDeadline(at: deadline))
         return await withTaskGroup(of: [Left].self) { group in
-            for (owner, indices) in shares { group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, patience) } }
+            for (owner, indices) in shares {
+                group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, callTimeout) }
+            }
             left += await storeMany(own, of: pairs, ttl: ttl, jitter)
             for await more in group { left += more }
             return left
@@ -93,44 +97,44 @@ extension UntypedCache {
 
     /// Writes keys that this peer owns. The writes are replicated without individual acknowledgements, and then confirmed per replica.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [Left] {
-        var holders: [PeerID] = [], byteCount = 0, left: [Left] = []
+        var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [Left] = []
         for (place, index) in indices.enumerated() {
             if byteCount > Self.copiedBytes {
                 // If a replica is slow, fall back on individual writes, which also wait for their replicas.
-                guard await haveCopies(holders), !Task.isCancelled else { return left + indices[place...].map(Left.init) }
-                (holders, byteCount) = ([], 0)
+                guard await haveCopies(replicaIDs), !Task.isCancelled else { return unwritten + indices[place...].map(Left.init) }
+                (replicaIDs, byteCount) = ([], 0)
             }
             let key = pairs[index].key, mark = pendingRemovals.mark
             byteCount += pairs[index].byteCount
-            let life = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
-            let content = pairs[index].value.map { Content.value($0, ttl: life, isFill: false) } ?? .tombstone()
+            let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
+            let content = pairs[index].value.map { Content.value($0, ttl: pairTTL, isFill: false) } ?? .tombstone()
             let stored = owner.writeNow(KeyOwner.Write(content: content), to: key)
             guard stored.status == .ok || stored.status == .superseded else {
-                left.append(Left(index))
+                unwritten.append(Left(index))
                 continue
             }
             // Journal the write, because a replica may have missed it, and this peer may be partitioned before that is repaired.
             if !stored.others.isEmpty { writes.journal.note(key, of: self, stored.stamp, at: cluster.me) }
-            for holder in stored.others where !holders.contains(holder) { holders.append(holder) }
+            for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
             pendingRemovals.forget(key, of: self, upTo: mark)
             counters.add(content.isRemoval ? .removes : .sets)
         }
-        _ = await haveCopies(holders)
-        return left
+        _ = await haveCopies(replicaIDs)
+        return unwritten
     }
 
     /// Waits until the replicas have received all earlier writes. Returns `false` if one is slow, which then gets them later.
-    private func haveCopies(_ holders: [PeerID]) async -> Bool {
+    private func haveCopies(_ replicaIDs: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
-            for holder in holders {
-                group.addTask { await cluster.call(holder, Message(.readClock), patience: Patience(.milliseconds(250))).status != nil }
+            for replica in replicaIDs {
+                group.addTask { await cluster.call(replica, Message(.readClock), patience: Patience(.milliseconds(250))).status != nil }
             }
             return await group.reduce(true) { $0 && $1 }
         }
     }
 
     /// Writes keys that another peer owns. The requests are sequential, because sending all at once would fill the connection's queue.
-    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ patience: Patience) async
+    private func send(_ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: Patience) async
         -> [Left]
     {
         let isRemoval = pairs[0].value == nil
@@ -150,7 +154,7 @@ extension UntypedCache {
             let mark = pendingRemovals.mark
             let response = await writes.fence.attempt(at: cluster.clock) { begun, fence in
                 let request = Request.writeMany(begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
-                return await cluster.call(owner, message(request, body: bytes), patience: patience)
+                return await cluster.call(owner, message(request, body: bytes), patience: callTimeout)
             }
             guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
                 var unwritten = rest.map(Left.init)
@@ -159,8 +163,8 @@ extension UntypedCache {
                 }
                 return left + unwritten
             }
-            for (index, isLeft) in zip(rest, skipped.readableBytesView) {
-                guard isLeft == 0 else {
+            for (index, isSkipped) in zip(rest, skipped.readableBytesView) {
+                guard isSkipped == 0 else {
                     left.append(Left(index))
                     continue
                 }

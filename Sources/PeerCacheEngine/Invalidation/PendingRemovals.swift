@@ -216,8 +216,8 @@ package final class PendingRemovals: Sendable {
     }
 
     /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.
-    package func drain(within patience: Duration) async -> Bool {
-        let deadline = ClusterClock.monotonicNanoseconds &+ patience.nanosecondsSaturating
+    package func drain(within timeout: Duration) async -> Bool {
+        let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
         while !isIdle, ClusterClock.monotonicNanoseconds < deadline {
             tick()
             guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { break }

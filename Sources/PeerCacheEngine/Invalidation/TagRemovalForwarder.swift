@@ -78,7 +78,7 @@ final class TagRemovalForwarder: Sendable {
     /// Notes which members are dead, and repeats the catch-ups that failed. Called every 100 ms.
     func tick() {
         guard let view = cluster.routing.view else { return }
-        let behind = state.withLock { state in
+        let lagging = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
                 // A removal is stamped up to one request timeout before it completes.
                 let since = Self.clock(member.since, minusMilliseconds: UInt64(Patience.milliseconds(of: cluster.callTimeout)))
@@ -90,11 +90,11 @@ final class TagRemovalForwarder: Sendable {
                     view.member(id).map { $0.status == .dead || !upToDate.contains(id) } ?? false
                 }
             }
-            let behind = state.links.values.filter(\.needsCatchUp).map(\.connection)
-            for connection in behind { state.links[connection.id]?.needsCatchUp = false }
-            return behind
+            let lagging = state.links.values.filter(\.needsCatchUp).map(\.connection)
+            for connection in lagging { state.links[connection.id]?.needsCatchUp = false }
+            return lagging
         }
-        for connection in behind { catchUp(connection) }
+        for connection in lagging { catchUp(connection) }
     }
 
     /// Sends the records that the other peer may have missed.

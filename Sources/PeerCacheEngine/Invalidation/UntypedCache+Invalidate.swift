@@ -3,13 +3,13 @@ extension UntypedCache {
     /// Removes a key, now or as soon as its owner can be reached.
     /// - Parameter deadline: In monotonic nanoseconds. After it, the removal is only queued.
     package func invalidate(_ bytes: [UInt8], until deadline: Int64 = .max) async {
-        let began = ClusterClock.monotonicNanoseconds
-        defer { metrics.operations.record(.remove, since: began) }
+        let startedAt = ClusterClock.monotonicNanoseconds
+        defer { metrics.operations.record(.remove, since: startedAt) }
         // No value can be stored under a key that is too long.
         guard failure == nil, bytes.count <= WireLimits.keyBytesMax else { return }
         let key = key(bytes)
         do {
-            guard began < deadline else { throw CancellationError() }
+            guard startedAt < deadline else { throw CancellationError() }
             let deadline = min(deadline, try await prepare())
             noteInvalidation(of: key, at: try await Deadline.limit(to: deadline) { try await remove(key).stamp })
         } catch {

@@ -50,18 +50,18 @@ extension UntypedCache {
             _ = await end(lease, of: key, .gone)
             return nil
         }
-        let brought = Lock<ErasedLoader.Result?>(nil)
+        let loaderResult = Lock<ErasedLoader.Result?>(nil)
         do {
             // Include the lease number in the key, so that no other caller shares this load.
             let loadKey = LoadKey(cache: index.value, bytes: key.bytes, placement: lease.number)
-            let found = try await load(key, by: loader, loadKey, replacing: lease.old) { result in brought.withLock { $0 = result } }
-            _ = await end(lease, of: key, brought.withLock { $0 }.map { .loaded($0) } ?? .gone)
+            let found = try await load(key, by: loader, loadKey, replacing: lease.old) { result in loaderResult.withLock { $0 = result } }
+            _ = await end(lease, of: key, loaderResult.withLock { $0 }.map { .loaded($0) } ?? .gone)
             return found
         } catch {
             // If the loader did not run to completion, report the lease as abandoned, so that the next caller loads the key.
             let end: LoadLease.End = loads.isShuttingDown ? .gone : LoadLease.End(error)
-            guard let standIn = await self.end(lease, of: key, end) else { throw error }
-            return standIn
+            guard let fallback = await self.end(lease, of: key, end) else { throw error }
+            return fallback
         }
     }
 

@@ -44,8 +44,8 @@ extension UntypedCache {
 
     /// Returns whether the stored value has a higher source version than the loaded one.
     func isOutdated(_ loaded: LoadedValue, _ key: HashedKey) -> Bool {
-        guard types.isVersioned, let held = held(key, orExpired: true) else { return false }
-        return version(of: held) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
+        guard types.isVersioned, let stored = held(key, orExpired: true) else { return false }
+        return version(of: stored) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
     }
 
     // MARK: Serving stale values
@@ -82,9 +82,9 @@ extension UntypedCache {
 
     private func isDue(_ hash: UInt64, _ stamp: Stamp, left: () -> UInt64?) -> Bool {
         guard let refreshPoint else { return false }
-        let left = left(), now = cluster.milliseconds
-        return !isProvisional(stamp, left: left)
-            && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: left, nowMilliseconds: now)
+        let remaining = left(), now = cluster.milliseconds
+        return !isProvisional(stamp, left: remaining)
+            && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
     }
 
     /// Returns whether the value may come from a database that lags behind another region's write (``KeyOwner/limited(_:of:_:)``). Such a
@@ -113,10 +113,11 @@ extension KeyOwner {
         guard removed > .zero else { return content }
         let end = removed.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
         guard end > lease.milliseconds else { return content }
-        let left = Duration(milliseconds: end - lease.milliseconds)
+        let remaining = Duration(milliseconds: end - lease.milliseconds)
         return switch content {
-        case .value(let bytes, let ttl, let isFill, let tags): .value(bytes, ttl: min(ttl ?? left, left), isFill: isFill, tags: tags)
-        case .absence(let ttl): .absence(ttl: min(ttl, left))
+        case .value(let bytes, let ttl, let isFill, let tags):
+            .value(bytes, ttl: min(ttl ?? remaining, remaining), isFill: isFill, tags: tags)
+        case .absence(let ttl): .absence(ttl: min(ttl, remaining))
         case .tombstone: content
         }
     }

@@ -54,13 +54,13 @@ package final class HotKeys: Sendable {
                 count *= Double(Self.thinning)
             }
             state.total += count
-            if let known = state.counts[key] {
-                state.counts[key] = (known.count + count, known.error)
+            if let existing = state.counts[key] {
+                state.counts[key] = (existing.count + count, existing.error)
             } else if state.counts.count < Self.keysMax {
                 state.counts[key] = (count, 0)
-            } else if let least = state.counts.min(by: { $0.value.count < $1.value.count }) {
-                state.counts[least.key] = nil
-                state.counts[key] = (least.value.count + count, least.value.count)
+            } else if let coldest = state.counts.min(by: { $0.value.count < $1.value.count }) {
+                state.counts[coldest.key] = nil
+                state.counts[key] = (coldest.value.count + count, coldest.value.count)
             }
         }
     }

@@ -171,14 +171,16 @@ package final class NearCoherence: Sendable {
     package func tick() {
         if isRepaired.exchange(false, ordering: .relaxed) { changedEverything() }
         let view = table.routing.view
-        let behind = receivers.withLock { receivers in
-            let behind = receivers.byPeer.values.filter { $0.isBehind.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil }
+        let lagging = receivers.withLock { receivers in
+            let lagging = receivers.byPeer.values.filter {
+                $0.isBehind.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
+            }
             for peer in receivers.byPeer.keys where view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil {
                 receivers.byPeer[peer] = nil
             }
-            return behind
+            return lagging
         }
-        for receiver in behind {
+        for receiver in lagging {
             receiver.isBehind.store(false, ordering: .relaxed)
             tell(receiver, .everything)
         }

@@ -41,9 +41,9 @@ extension UntypedCache {
         for sample in samples { hotKeys.add(HotKeys.Key(cache: index, bytes: sample.key), standingFor: count) }
         cluster.tasks.start {
             for sample in samples {
-                guard let held = await self.heldByOwner(sample.key) else { continue }
+                guard let ownerValue = await self.heldByOwner(sample.key) else { continue }
                 // Count staleness first, so that a reader of the counters that sees the sample also sees whether it was stale.
-                if held > sample.clock, held <= sample.hit { self.counters.add(.nearStale) }
+                if ownerValue > sample.clock, ownerValue <= sample.hit { self.counters.add(.nearStale) }
                 self.counters.add(.nearSamples)
             }
         }

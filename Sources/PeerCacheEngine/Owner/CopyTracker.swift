@@ -17,26 +17,26 @@ package final class CopyTracker: Sendable {
     package func began() -> Int { progress.withLock { $0.began() } }
 
     /// Records the replicas that a write is about to be sent to.
-    /// - Parameter side: The buffer index that ``began()`` returned.
-    func sends(_ side: Int, _ hash: UInt64, to holders: [PeerID]) {
-        progress.withLock { $0.sends(side, slot: Slot(hash: hash), to: holders) }
+    /// - Parameter buffer: The buffer index that ``began()`` returned.
+    func sends(_ buffer: Int, _ hash: UInt64, to replicas: [PeerID]) {
+        progress.withLock { $0.sends(buffer, slot: Slot(hash: hash), to: replicas) }
     }
 
-    package func ended(_ side: Int) { progress.withLock { $0.ended(side) } }
+    package func ended(_ buffer: Int) { progress.withLock { $0.ended(buffer) } }
 
     /// Records a sent write whose acknowledgement is no longer awaited. The next round checks whether it arrived.
-    func sent(_ hash: UInt64, to holder: PeerID) {
+    func sent(_ hash: UInt64, to replica: PeerID) {
         progress.withLock { progress in
-            let side = progress.began()
-            progress.sends(side, slot: Slot(hash: hash), to: [holder])
-            progress.ended(side)
+            let buffer = progress.began()
+            progress.sends(buffer, slot: Slot(hash: hash), to: [replica])
+            progress.ended(buffer)
         }
     }
 
     /// Marks the in-flight writes to a replica as missed, because its connection has broken.
-    func lost(to holder: PeerID) {
-        let slots = progress.withLock { $0.slots(sentTo: holder) }
-        if !slots.isEmpty { replicator.missed(slots, by: holder) }
+    func lost(to replica: PeerID) {
+        let slots = progress.withLock { $0.slots(sentTo: replica) }
+        if !slots.isEmpty { replicator.missed(slots, by: replica) }
     }
 
     /// Resets the progress after the clock has moved backwards. The earlier writes never reached other peers.
@@ -53,10 +53,10 @@ package final class CopyTracker: Sendable {
         }
         guard let copies else { return isAsking.store(false, ordering: .releasing) }
         let isStarted = cluster.tasks.start { [self] in
-            for (holder, _) in copies {
-                let isAnswered = await copiedThrough(at: holder) != nil, count = cluster.directory.connectionCount(to: holder)
-                let missed = self.progress.withLock { $0.recordCheck(of: holder, isAnswered: isAnswered, connectionCount: count) }
-                if let missed { replicator.missed(missed, by: holder) }
+            for (replica, _) in copies {
+                let isAnswered = await copiedThrough(at: replica) != nil, count = cluster.directory.connectionCount(to: replica)
+                let missed = self.progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: count) }
+                if let missed { replicator.missed(missed, by: replica) }
             }
             let hasUnreportedMisses = replicator.hasUnreportedMisses
             self.progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }

@@ -12,18 +12,19 @@ extension KeyOwner {
             let key = KeyView(bytes: bytes, hash: hashes[index])
             var due: Stamp?
             let answer = read(key.hash, routing) {
-                let isHeld = cache.visitHeld(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) { info, content, near in
+                let isStored = cache.visitHeld(key, upTo: BatchItems.bytesMax, for: reader, now: now, withTags: true) {
+                    info, content, near in
                     guard content.byteCount == info.tagBytes + info.valueBytes else { return }
                     if keepsNear { items.note(near: near) }
                     if cache.isDue(key.hash, info) { due = info.stamp }
-                    var life = keepsNear ? WireItem.Life(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
+                    var lifetime = keepsNear ? WireItem.Life(stamp: info.stamp, ttlMilliseconds: cache.millisecondsLeft(info)) : nil
                     content.withUnsafeBytes { content in
                         let (tags, value) = info.split(content)
-                        if withTags, !tags.isEmpty { life?.tags = ValueTags(tags) ?? .tooMany }
-                        items.append(index, value, life)
+                        if withTags, !tags.isEmpty { lifetime?.tags = ValueTags(tags) ?? .tooMany }
+                        items.append(index, value, lifetime)
                     }
                 }
-                return isHeld ? () : nil
+                return isStored ? () : nil
             }
             switch answer {
             case .found: if let due { cache.refresh(HashedKey(bytes: Array(bytes), hash: key.hash), above: due) }
@@ -38,17 +39,17 @@ extension KeyOwner {
 
     /// Loads the keys that a `getMany` missed. It responds when all are loaded, or when another load might outlast the caller's deadline.
     /// The caller then requests the keys that the response omits.
-    private func load(_ missing: [(index: Int, key: HashedKey)], _ held: BatchItems, _ request: CacheRequest, keepsNear: Bool) {
+    private func load(_ missing: [(index: Int, key: HashedKey)], _ storedItems: BatchItems, _ request: CacheRequest, keepsNear: Bool) {
         let callers = request.callers, reply = request.reply
         // Reserve a tenth of the timeout for the network.
         let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
-        let items = Lock(held)
+        let items = Lock(storedItems)
         guard let ticket = callers.enter(cache, for: reply) else { return cache.answer(reply, with: .refused) }
         let isStarted = callers.start(reply, in: callers.batchAnswers) {
             defer { callers.leave(ticket, for: reply) }
             do {
-                _ = try await cache.loadMany(count: missing.count, until: deadline) { place in
-                    let (index, key) = missing[place]
+                _ = try await cache.loadMany(count: missing.count, until: deadline) { position in
+                    let (index, key) = missing[position]
                     guard callers.isAwaited(ticket, for: reply) else { throw CancellationError() }
                     // Skip a key that has moved to another owner, so that the caller retries it there.
                     guard cluster.routing.isOwned(key.hash) else { return }
@@ -77,8 +78,8 @@ extension KeyOwner {
         guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.refuse(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
         // The caller journals all writes under the first stamp, so a replication round must not end in the middle of the batch.
-        let side = cache.writes.copies.began()
-        defer { cache.writes.copies.ended(side) }
+        let bufferIndex = cache.writes.copies.began()
+        defer { cache.writes.copies.ended(bufferIndex) }
         var first = Stamp.zero, left: [UInt8] = []
         for (key, value) in WirePairs(request.message.body) {
             guard value.count <= cluster.valueBytesMax else {
@@ -86,8 +87,8 @@ extension KeyOwner {
                 continue
             }
             let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
-            let life = ttl.map { jitter.shorten($0, hash: key.hash, clock: begun.clock) }
-            let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: life, isFill: false)
+            let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: begun.clock) }
+            let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
             let write = Write(content: content, limit: request.message.writeLimit, begun: begun)
             let stored = writeNow(write, to: key)
             if first == .zero { first = stored.stamp }
@@ -120,8 +121,10 @@ private struct BatchItems: Sendable {
 
     mutating func append(unloaded index: Int) { WireItems.append(unloaded: index, to: &bytes) }
 
-    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ life: WireItem.Life?) {
-        if bytes.count + value.count + (life?.tags.bytes.count ?? 0) <= Self.bytesMax { WireItems.append(index, value, life, to: &bytes) }
+    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ lifetime: WireItem.Life?) {
+        if bytes.count + value.count + (lifetime?.tags.bytes.count ?? 0) <= Self.bytesMax {
+            WireItems.append(index, value, lifetime, to: &bytes)
+        }
     }
 
     /// Appends the result of a load.
@@ -133,8 +136,8 @@ private struct BatchItems: Sendable {
         switch result {
         case .value(let loaded):
             let tags = withTags ? loaded.tags : .empty
-            let life = near == nil ? nil : WireItem.Life(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
-            loaded.bytes.withUnsafeReadableBytes { append(index, $0, life) }
+            let lifetime = near == nil ? nil : WireItem.Life(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+            loaded.bytes.withUnsafeReadableBytes { append(index, $0, lifetime) }
         case .absent: if hasLoader { WireItems.append(absent: index, to: &bytes) } else { append(unloaded: index) }
         case .lease, .tooLong, .unsettled, .refused, .failed: break
         }

@@ -11,8 +11,8 @@ package struct KeyOwner: KeyHolder {
 
     func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, keepsNear: Bool) {
         let cache = cache, reply = request.reply, routing = cluster.routing
-        let offers = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
-        let answer = read(request.hash, routing, offers: offers) {
+        let callerCanLoad = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
+        let answer = read(request.hash, routing, offers: callerCanLoad) {
             request.answerHeld(keepsNear: keepsNear, refreshes: true, else: .noLoader) ? () : nil
         }
         switch answer {
@@ -27,10 +27,10 @@ package struct KeyOwner: KeyHolder {
         if case .found = answer { return }
         let key = request.key, miss = cache.missReason(key)
         if case .absent = answer { return reply.send(.noLoader(miss: miss)) }
-        request.callers.joinLoad(key, of: cache, for: reply, offers: offers) { result in
+        request.callers.joinLoad(key, of: cache, for: reply, offers: callerCanLoad) { result in
             switch result {
             // The backing store has no value either, but the caller may have a loader.
-            case .absent where cache.backingStore != nil && cache.loader == nil && !offers: reply.send(.noLoader(miss: miss))
+            case .absent where cache.backingStore != nil && cache.loader == nil && !callerCanLoad: reply.send(.noLoader(miss: miss))
             case .value(let loaded) where loaded.isStored && loaded.bytes.readableBytes > WireLimits.chunkBytes:
                 cache.answerLarge(
                     key, byteCount: loaded.bytes.readableBytes, reply, keepsNear: keepsNear, withTags: reply.acceptsTags, miss: miss,
@@ -44,8 +44,8 @@ package struct KeyOwner: KeyHolder {
 
     /// Answers a caller that cannot reach the owner. A replica that may have missed a write reports a miss, and nothing is loaded.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
-        let isOwnerReached = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isReached($0) } ?? true
-        guard mayUseHeld(request.hash), isOwnerReached else { return request.reply.send(.absent()) }
+        let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isReached($0) } ?? true
+        guard mayUseHeld(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
         cache.counters.add(.served)
         if !request.answerHeld(orExpired: allowsExpired) { request.answerAbsent() }
     }
@@ -179,10 +179,10 @@ extension UntypedCache {
         var miss = missCheckingTags { self.miss(key, known: max(known, $0)) }
         miss.canLoad = offers
         guard recalls || offers else { return loads.join(miss, waiter: waiter) }
-        var patience: Duration?
-        if let recalled = recall(key, known: known) {
-            guard case .value(let value) = recalled, !value.isStored else {
-                waiter(recalled)
+        var softTimeout: Duration?
+        if let fallback = recall(key, known: known) {
+            guard case .value(let value) = fallback, !value.isStored else {
+                waiter(fallback)
                 return 0
             }
             let progress = loads.progress(of: miss.key, guard: miss.guardStamp)
@@ -194,19 +194,19 @@ extension UntypedCache {
             case .answer:
                 if progress == .none { loads.refresh(miss) }
                 counters.add(.expiredHits)
-                waiter(recalled)
+                waiter(fallback)
                 return 0
-            case .wait(let time): patience = time
+            case .wait(let time): softTimeout = time
             }
         }
         // Look up the stale value only when it is needed, so that a value that was removed in the meantime is not served.
-        let standIn: @Sendable () -> LoadResult? = {
-            let recalled = self.recall(key, known: known)
-            if case .value(let value) = recalled, !value.isStored { self.counters.add(.expiredHits) }
-            return recalled
+        let staleResult: @Sendable () -> LoadResult? = {
+            let fallback = self.recall(key, known: known)
+            if case .value(let value) = fallback, !value.isStored { self.counters.add(.expiredHits) }
+            return fallback
         }
-        let id = loads.join(miss) { waiter($0.hasFailed ? standIn() ?? $0 : $0) }
-        if let patience { loads.limit(id, to: patience, else: standIn) }
+        let id = loads.join(miss) { waiter($0.hasFailed ? staleResult() ?? $0 : $0) }
+        if let softTimeout { loads.limit(id, to: softTimeout, else: staleResult) }
         return id
     }
 
@@ -215,8 +215,8 @@ extension UntypedCache {
     ///   - known: The latest stamp that the caller knows for the key.
     ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     package func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
-        let guardStamp = max(known, guardStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
-        return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: guardStamp), guardStamp: guardStamp) {
+        let latestStamp = max(known, guardStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
+        return SingleFlight.Miss(key: loadKey, lease: cluster.mint(above: latestStamp), guardStamp: latestStamp) {
             let lease = Lease(stamp: $0, placement: loadKey.placement, replaced: replaced)
             return await LoadContext(depth: depth + 1).run { await self.holder.findOrLoad(key, lease: lease) }
         }
@@ -238,11 +238,11 @@ extension UntypedCache {
     package func askSource(
         _ key: HashedKey, lease: Stamp, storedAs stamp: Stamp? = nil, replacing old: () -> Found? = { nil }, fill: (Content) async -> Bool
     ) async -> LoadResult? {
-        let began = ClusterClock.monotonicNanoseconds
+        let startedAt = ClusterClock.monotonicNanoseconds
         if loader == nil || loads.canLend(lease), let end = await loads.lend(lease, replacing: old(), hasLoader: loader != nil) {
             switch end {
-            case .loaded(let loaded): return await take(key, stamp ?? lease, recalls: true, since: began, fill: fill) { loaded }
-            case .failed(let error): return await take(key, stamp ?? lease, recalls: true, since: began, fill: fill) { throw error }
+            case .loaded(let loaded): return await take(key, stamp ?? lease, recalls: true, since: startedAt, fill: fill) { loaded }
+            case .failed(let error): return await take(key, stamp ?? lease, recalls: true, since: startedAt, fill: fill) { throw error }
             case .tooLong:
                 await replace(key, by: .tombstone(), fill)
                 return .tooLong
@@ -252,7 +252,7 @@ extension UntypedCache {
         // The load timed out, lost all its waiters, or the peer is stopping. Do not load, and do not report the key as absent.
         if Task.isCancelled { return .failed(CancellationError()) }
         guard let loader else { return nil }
-        return await take(key, stamp ?? lease, recalls: recalls, since: began, fill: fill) {
+        return await take(key, stamp ?? lease, recalls: recalls, since: startedAt, fill: fill) {
             try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, loader.comparesOld ? old() : nil) }
         }
     }
@@ -262,19 +262,20 @@ extension UntypedCache {
     ///   - recalls: Whether an absence may be cached.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     package func take(
-        _ key: HashedKey, _ stamp: Stamp, recalls: Bool, since began: Int64, fill: (Content) async -> Bool,
+        _ key: HashedKey, _ stamp: Stamp, recalls: Bool, since startedAt: Int64, fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?
     ) async -> LoadResult {
         counters.add(.loads)
-        defer { metrics.loadDuration.recordNanoseconds(ClusterClock.monotonicNanoseconds - began) }
+        defer { metrics.loadDuration.recordNanoseconds(ClusterClock.monotonicNanoseconds - startedAt) }
         do {
             guard let result = try await load() else { return .refused }
             guard let (bytes, object) = result.value else {
                 if recalls, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
                 return .absent
             }
-            let ttl = ttl(result.ttl, key.hash), left = cluster.millisecondsLeft(of: ttl, since: stamp)
-            var loaded = LoadedValue(bytes: bytes, object: object, stamp: stamp, ttlMilliseconds: left, isStored: false, tags: result.tags)
+            let ttl = ttl(result.ttl, key.hash), remaining = cluster.millisecondsLeft(of: ttl, since: stamp)
+            var loaded = LoadedValue(
+                bytes: bytes, object: object, stamp: stamp, ttlMilliseconds: remaining, isStored: false, tags: result.tags)
             if bytes.readableBytes > cluster.valueBytesMax {
                 warnOfSize(bytes.readableBytes)
                 if result.isStored { await replace(key, by: removal(by: bytes), fill) }

@@ -6,39 +6,39 @@ extension KeyOwner {
     }
 
     /// Sends a write to the replicas without waiting for acknowledgements.
-    package func send(_ content: Content, of key: HashedKey, stamp: Stamp, to holders: [PeerID]) {
-        for holder in holders {
-            let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: holder)
+    package func send(_ content: Content, of key: HashedKey, stamp: Stamp, to replicas: [PeerID]) {
+        for replica in replicas {
+            let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: replica)
             cluster.counters.add(isSent ? .copiesSent : .copiesDropped)
-            if !isSent { cache.replicator.missed(key.hash, by: holder) }
+            if !isSent { cache.replicator.missed(key.hash, by: replica) }
         }
     }
 
     /// Like ``send(_:of:stamp:to:)``, but also reports to ``CopyTracker`` when the write has been sent.
-    func sendCopies(_ content: Content, of key: HashedKey, _ stored: Stored, _ side: Int) {
+    func sendCopies(_ content: Content, of key: HashedKey, _ stored: Stored, _ bufferIndex: Int) {
         if content.large != nil {
             // The tracker's check could overtake the chunks of a large value, so the replicas must acknowledge the write explicitly.
             let isStarted = cluster.tasks.start {
-                let patience = cluster.requestTimeout, others = stored.others
-                _ = await confirm(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: patience)
-                cache.writes.copies.ended(side)
+                let timeout = cluster.requestTimeout, others = stored.others
+                _ = await confirm(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
+                cache.writes.copies.ended(bufferIndex)
             }
             if isStarted != nil { return }
         }
-        cache.writes.copies.sends(side, key.hash, to: stored.others)
+        cache.writes.copies.sends(bufferIndex, key.hash, to: stored.others)
         send(content, of: key, stamp: stored.stamp, to: stored.others)
-        cache.writes.copies.ended(side)
+        cache.writes.copies.ended(bufferIndex)
     }
 
     /// Sends a write to the replicas, and waits until `count` of them have it or a newer entry. Returns `false` if too few do in time.
     func confirm(
-        _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of holders: [PeerID], within patience: Duration
+        _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of replicas: [PeerID], within timeout: Duration
     ) async -> Bool {
-        cluster.counters.add(.copiesSent, UInt64(holders.count))
-        if holders.count == 1 { return await confirms(content, of: key, stamp: stamp, holders[0], within: patience) }
+        cluster.counters.add(.copiesSent, UInt64(replicas.count))
+        if replicas.count == 1 { return await confirms(content, of: key, stamp: stamp, replicas[0], within: timeout) }
         return await withTaskGroup(of: Bool.self) { group in
-            for holder in holders { group.addTask { await confirms(content, of: key, stamp: stamp, holder, within: patience) } }
-            var confirmations = WriteConfirmations(needed: count, replicas: holders.count)
+            for replica in replicas { group.addTask { await confirms(content, of: key, stamp: stamp, replica, within: timeout) } }
+            var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
             for await isConfirmed in group {
                 confirmations.record(isConfirmed: isConfirmed)
                 if confirmations.isFinished { break }
@@ -49,18 +49,18 @@ extension KeyOwner {
         }
     }
 
-    private func confirms(_ content: Content, of key: HashedKey, stamp: Stamp, _ holder: PeerID, within patience: Duration) async -> Bool {
+    private func confirms(_ content: Content, of key: HashedKey, stamp: Stamp, _ replica: PeerID, within timeout: Duration) async -> Bool {
         let response = await cluster.call(
-            holder, cache.message(.replicate(stamp), key: key.bytes, content: content), patience: Patience(patience))
+            replica, cache.message(.replicate(stamp), key: key.bytes, content: content), patience: Patience(timeout))
         switch response {
         // A small write was sent in order, so the tracker's next check can verify it. That does not work for a chunked write.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
-            cache.writes.copies.sent(key.hash, to: holder)
+            cache.writes.copies.sent(key.hash, to: replica)
         default:
             let result =
                 response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !isOver(content, stamp)) }
                 ?? .missed
-            if result == .missed { cache.replicator.missed(key.hash, by: holder) }
+            if result == .missed { cache.replicator.missed(key.hash, by: replica) }
             return result == .confirmed
         }
         return false

@@ -24,8 +24,8 @@ extension KeyOwner {
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> Found? {
         guard let source = cache.replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
         // Every key of an overdue batch would otherwise wait for an unresponsive source.
-        guard let heardAt = cluster.directory.connection(to: source)?.heardNanoseconds,
-            ClusterClock.monotonicNanoseconds - heardAt < Self.forwardedReadTimeout.nanoseconds,
+        guard let lastReceivedAt = cluster.directory.connection(to: source)?.heardNanoseconds,
+            ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
             case .held(var found) = await cache.fetch(key, from: source, patience: Self.forwardedReadTimeout, onlyIfSmall: true)
         else { return nil }
         let isCurrent = key.bytes.withUnsafeBytes {

@@ -13,25 +13,26 @@ extension KeyOwner {
         if case .found = answer { return }
         let end = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
         request.callers.start(reply) {
-            let turn = queues ? await cache.updateQueue.take(key.bytes, isWanted: wantsTurn) : 0
-            guard var look = await look(at: key, turn: turn) else { return reply.send(cluster.notOwner) }
+            let lockToken = queues ? await cache.updateQueue.take(key.bytes, isWanted: wantsTurn) : 0
+            guard var versioned = await look(at: key, turn: lockToken) else { return reply.send(cluster.notOwner) }
             // Release the update lock if the caller timed out while waiting for it.
-            if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.end(key.bytes, look.turn) }
-            look.found = look.found?.withTags(if: reply.acceptsTags)
-            reply.send(.look(look))
+            if ClusterClock.monotonicNanoseconds > end { cache.updateQueue.end(key.bytes, versioned.turn) }
+            versioned.found = versioned.found?.withTags(if: reply.acceptsTags)
+            reply.send(.look(versioned))
         }
     }
 
-    func serveChange(_ request: CacheRequest, after look: Look, keeping kept: Change.Kept) {
+    func serveChange(_ request: CacheRequest, after versioned: Look, keeping preserved: Change.Kept) {
         let key = request.key, reply = request.reply, callers = request.callers
-        guard let content = complete(Content(request.message.content), keeping: kept, of: request.view, seen: look.guardStamp) else {
-            cache.updateQueue.end(key.bytes, look.turn)
+        guard let content = complete(Content(request.message.content), keeping: preserved, of: request.view, seen: versioned.guardStamp)
+        else {
+            cache.updateQueue.end(key.bytes, versioned.turn)
             return reply.refuse(.overtaken)
         }
-        let write = Write(content: content, limit: request.message.writeLimit, look: look)
-        guard isWaitingForRenewal(key, lockedBy: look.turn) else { return serve(write, to: key, reply, callers) }
+        let write = Write(content: content, limit: request.message.writeLimit, look: versioned)
+        guard isWaitingForRenewal(key, lockedBy: versioned.turn) else { return serve(write, to: key, reply, callers) }
         callers.start(reply) {
-            await waitForRenewal(key, lockedBy: look.turn)
+            await waitForRenewal(key, lockedBy: versioned.turn)
             serve(write, to: key, reply, callers)
         }
     }
@@ -40,34 +41,34 @@ extension KeyOwner {
     /// - Parameter turn: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
     package func look(at key: HashedKey, turn: UInt64 = 0) async -> Look? {
         // Read the stamp before the value. If it is unchanged when the update is written, no other write came in between.
-        let guardStamp = cache.guardStamp(key)
+        let latestStamp = cache.guardStamp(key)
         if cache.replicator.admitRequest(for: key.hash, cluster.routing) {
             if let found = cache.held(key) {
                 recordRead(key.hash)
                 return Look(found: found, guardStamp: found.stamp, turn: turn)
             }
-            var look = await readThroughForUpdate(key, above: guardStamp) ?? Look(found: nil, guardStamp: guardStamp)
-            look.turn = turn
+            var versioned = await readThroughForUpdate(key, above: latestStamp) ?? Look(found: nil, guardStamp: latestStamp)
+            versioned.turn = turn
             // A false miss would reset the value, so the slot must not have been released meanwhile.
-            if cache.replicator.isServing(key.hash) { return look }
+            if cache.replicator.isServing(key.hash) { return versioned }
         }
         cache.updateQueue.end(key.bytes, turn)
         return nil
     }
 
-    /// Copies the attributes in `kept` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
-    package func complete(_ content: Content, keeping kept: Change.Kept, of key: KeyView, seen: Stamp) -> Content? {
-        guard !kept.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
+    /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
+    package func complete(_ content: Content, keeping preserved: Change.Kept, of key: KeyView, seen: Stamp) -> Content? {
+        guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
         guard let info = cache.heldInfo(key), info.stamp == seen else { return nil }
-        if kept.contains(.end) { ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:)) }
-        if kept.contains(.tags), info.tagCount > 0 { tags = cache.store.tags(cache.id(key.hash), key.bytes.bytes) }
+        if preserved.contains(.end) { ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:)) }
+        if preserved.contains(.tags), info.tagCount > 0 { tags = cache.store.tags(cache.id(key.hash), key.bytes.bytes) }
         return .value(bytes, ttl: ttl, isFill: isFill, tags: tags)
     }
 
     /// Reads the backing store for an update, which never loads. A write in between is noticed because it changes the key's stamp.
-    private func readThroughForUpdate(_ key: HashedKey, above guardStamp: Stamp) async -> Look? {
+    private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> Look? {
         guard cache.backingStore != nil else { return nil }
-        let lease = Lease(stamp: cluster.mint(above: guardStamp), placement: cluster.routing.digest)
+        let lease = Lease(stamp: cluster.mint(above: latestStamp), placement: cluster.routing.digest)
         guard case .found(let loaded) = await readThrough(key, lease) else { return nil }
         return Look(
             found: Found(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),

@@ -82,10 +82,10 @@ extension KeyOwner {
     package func write(_ write: Write, to key: HashedKey, deadline: Deadline? = nil) async throws -> Stored {
         let generation = cache.replicator.lease.generation
         // A tracked write delays the replication progress of all others, so it is not tracked while it waits for a key lock or the tier.
-        var side: Int?
-        defer { if let side { cache.writes.copies.ended(side) } }
+        var bufferIndex: Int?
+        defer { if let bufferIndex { cache.writes.copies.ended(bufferIndex) } }
         let stored = await cache.updateQueue.write(key.bytes, turn: write.look?.turn, until: deadline?.nanoseconds ?? .max) {
-            if cache.options.ackedBy < cache.options.copies { side = cache.writes.copies.began() }
+            if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.copies.began() }
             return store(write, to: key)
         }
         guard case .copy(let count, let isRequired) = stored.step else { return stored }
@@ -97,7 +97,7 @@ extension KeyOwner {
             guard isConfirmed || !isRequired else { throw unconfirmed }
             // Keep tracking the write, because this peer and the replicas that acknowledged it may be partitioned without knowing it yet.
             if !isConfirmed || count < stored.others.count {
-                if let side { cache.writes.copies.sends(side, key.hash, to: stored.others) }
+                if let bufferIndex { cache.writes.copies.sends(bufferIndex, key.hash, to: stored.others) }
                 if write.limit == nil { cache.writes.journal.note(key, of: cache, stored.stamp, at: cluster.me) }
             }
             guard
@@ -107,7 +107,7 @@ extension KeyOwner {
                 throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }
         }
-        if let side = side.take() { cache.writes.copies.ended(side) }
+        if let bufferIndex = bufferIndex.take() { cache.writes.copies.ended(bufferIndex) }
         if let store = cache.backingStore {
             await withCheckedContinuation { continuation in store.whenWritten(HeldKey(key, of: cache)) { continuation.resume() } }
         }
@@ -118,20 +118,20 @@ extension KeyOwner {
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
         if cache.options.copies == 1 { return store(write, to: key) }
         // Tracking must begin before the stamp is minted.
-        let side = cache.writes.copies.began(), stored = store(write, to: key)
+        let bufferIndex = cache.writes.copies.began(), stored = store(write, to: key)
         if case .copy = stored.step, !stored.others.isEmpty {
-            sendCopies(write.content, of: key, stored, side)
+            sendCopies(write.content, of: key, stored, bufferIndex)
         } else {
-            cache.writes.copies.ended(side)
+            cache.writes.copies.ended(bufferIndex)
         }
         return stored
     }
 
     /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
-        defer { if let look = write.look { cache.updateQueue.end(key.bytes, look.turn) } }
+        defer { if let versioned = write.look { cache.updateQueue.end(key.bytes, versioned.turn) } }
         // A locked key needs no compare-and-set, which would fail whenever an eviction raises the watermark.
-        let turn = write.look?.turn, isLocked = cache.updateQueue.isLocked(key.bytes, by: turn)
+        let lockToken = write.look?.turn, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
         let seen = isLocked ? nil : write.look?.guardStamp
         var isBlocked = false
         var decision =
@@ -145,7 +145,8 @@ extension KeyOwner {
                     // This runs under the store's lock, so either it sees a transaction's lock, or the transaction reads this write.
                     // The write's own lock is checked again, because it may have expired meanwhile.
                     let queue = cache.updateQueue
-                    let isLockedOut = isLocked ? !queue.isLocked(key.bytes, by: turn) : queue.blocksWrite(of: key.bytes, turn: turn)
+                    let isLockedOut =
+                        isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, turn: lockToken)
                     isBlocked = isLockedOut || cache.writes.fence.rejects(begun: write.begun)
                     if isBlocked { return nil }
                     let stamp = decision.stamp(

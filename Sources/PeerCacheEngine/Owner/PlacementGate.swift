@@ -74,11 +74,11 @@ package final class PlacementGate: Sendable {
     ) -> [UInt64: Progress] {
         let locks = queues.flatMap { queue in queue.locks.map { (queue: queue, key: $0.key, token: $0.token) } }
         var current: [UInt64: Progress] = [:]
-        for (token, held) in Dictionary(grouping: locks, by: { $0.token }) {
-            var progress = previous[token] ?? (held.count, now)
-            if progress.keyCount != held.count { progress = (held.count, now) }
+        for (token, tokenLocks) in Dictionary(grouping: locks, by: { $0.token }) {
+            var progress = previous[token] ?? (tokenLocks.count, now)
+            if progress.keyCount != tokenLocks.count { progress = (tokenLocks.count, now) }
             current[token] = progress
-            if now - progress.changedAt >= timeout { for lock in held { lock.queue.end(lock.key, token) } }
+            if now - progress.changedAt >= timeout { for lock in tokenLocks { lock.queue.end(lock.key, token) } }
         }
         return current
     }

@@ -155,9 +155,9 @@ package final class SingleFlight: Sendable {
         handle(.refresh(miss.key, lease: miss.lease, guard: miss.guardStamp), load: miss.load)
     }
 
-    func progress(of key: LoadKey, guard guardStamp: Stamp) -> LoadCoalescer.Progress {
+    func progress(of key: LoadKey, guard latestStamp: Stamp) -> LoadCoalescer.Progress {
         let now = clock.nowForLoads()
-        return state.withLock { $0.coalescer.progress(of: key, guard: guardStamp, now: now) }
+        return state.withLock { $0.coalescer.progress(of: key, guard: latestStamp, now: now) }
     }
 
     /// An asynchronous version of ``join(_:waiter:)``.
@@ -202,14 +202,14 @@ package final class SingleFlight: Sendable {
     }
 
     /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `isKept` is set.
-    /// - Parameter standIn: Returns the fallback result, or `nil` if there no longer is one, in which case the waiter keeps waiting.
-    package func limit(_ id: WaiterID, to patience: Duration, else standIn: @escaping @Sendable () -> LoadResult?) {
+    /// - Parameter fallback: Returns the fallback result, or `nil` if there no longer is one, in which case the waiter keeps waiting.
+    package func limit(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
         let end = { @Sendable [self] in
-            guard state.withLock({ $0.waiting[id] != nil }), let result = standIn() else { return }
+            guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }
             leave(id, with: result, isHolder: false)
         }
         // If too many tasks are running to start a timer, time out immediately.
-        guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: patience)) != nil { end() } }) else { return end() }
+        guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: softTimeout)) != nil { end() } }) else { return end() }
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
             return state.waiting[id] == nil
@@ -249,10 +249,10 @@ package final class SingleFlight: Sendable {
     func deliver(_ end: LoadLease.End, by holder: WaiterID, waiter: Waiter?) -> Bool {
         let now = clock.nowForLoads()
         let load = state.withLock { state -> CheckedContinuation<LoadLease.End?, Never>? in
-            guard let lease = state.coalescer.lease(of: holder), let lent = state.lent.removeValue(forKey: lease) else { return nil }
+            guard let lease = state.coalescer.lease(of: holder), let granted = state.lent.removeValue(forKey: lease) else { return nil }
             var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
             state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
-            return lent.load
+            return granted.load
         }
         load?.resume(returning: end)
         return load != nil
@@ -265,12 +265,12 @@ package final class SingleFlight: Sendable {
 
     /// Fails all current and future waiters, because ``tick()`` will no longer be called to time them out.
     package func stop() {
-        let (waiting, lent) = state.withLock { state in
+        let (waiting, granted) = state.withLock { state in
             state.isStopped = true
             defer { (state.waiting, state.lent) = ([:], [:]) }
             return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.lent)
         }
-        for lent in lent.values { lent.load.resume(returning: nil) }
+        for granted in granted.values { granted.load.resume(returning: nil) }
         answer(waiting, .failed(Self.stopped))
     }
 
@@ -329,10 +329,11 @@ package final class SingleFlight: Sendable {
         var effects: [LoadCoalescer.Effect] = []
         // `refused` and `unsettled` do not count as failures, because they say nothing about the key's loader.
         let hasFailed = if case .failed = result { true } else { false }
-        let isVoid = if case .value(let loaded) = result { !loaded.isStored } else { false }
+        let isUnstored = if case .value(let loaded) = result { !loaded.isStored } else { false }
         state.withLock { state in
             state.tasks[lease] = nil
-            state.coalescer.handle(.finished(lease: lease, hasFailed: hasFailed, isVoid: isVoid), now: clock.nowForLoads(), into: &effects)
+            state.coalescer.handle(
+                .finished(lease: lease, hasFailed: hasFailed, isVoid: isUnstored), now: clock.nowForLoads(), into: &effects)
         }
         for case .resume(var waiters, _) in effects {
             if case .value(let loaded) = result, !loaded.tags.isEmpty { waiters.removeAll { moveToNewerLoad($0, ifStale: loaded) } }

@@ -70,14 +70,14 @@ package final class UpdateQueue: Sendable {
     }
 
     /// Releases a lock and grants the key to the next waiter. A request that is still waiting is dequeued, and a released lock is ignored.
-    package func end(_ key: [UInt8], _ turn: UInt64) {
-        guard turn != 0 else { return }
+    package func end(_ key: [UInt8], _ lockToken: UInt64) {
+        guard lockToken != 0 else { return }
         var abandoned: Waiter?
         let next: Waiter? = update { state in
-            if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.turn == turn }) {
+            if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.turn == lockToken }) {
                 abandoned = state.queues[key]?.waiting.remove(at: index)
             }
-            guard var queue = state.queues[key], queue.holder.turn == turn else { return nil }
+            guard var queue = state.queues[key], queue.holder.turn == lockToken else { return nil }
             state.queues[key] = nil
             if queue.holder.lock != nil { state.lockCount -= 1 }
             guard !queue.waiting.isEmpty else { return nil }
@@ -113,7 +113,7 @@ package final class UpdateQueue: Sendable {
 
     private func lock(of key: [UInt8]) -> KeyLock? { hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil }
 
-    func isLocked(_ key: [UInt8], by turn: UInt64?) -> Bool { turn != nil && lock(of: key)?.token == turn }
+    func isLocked(_ key: [UInt8], by lockToken: UInt64?) -> Bool { lockToken != nil && lock(of: key)?.token == lockToken }
 
     /// Returns whether the key is locked by a transaction whose token is not `turn`.
     func blocksWrite(of key: [UInt8], turn: UInt64?) -> Bool { lock(of: key).map { $0.token != turn } ?? false }

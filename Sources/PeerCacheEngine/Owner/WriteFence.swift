@@ -19,12 +19,12 @@ final class WriteFence: Sendable {
     /// Sends one attempt of a write. If there is no response, the attempt is recorded so that its retry can fence it.
     ///
     /// - Parameter send: Receives the times that the request has to carry.
-    func attempt(at clock: ClusterClock, _ send: (_ begun: Stamp, _ fence: Stamp) async -> Response) async -> Response {
-        let begun = clock.mint(above: 0)
-        let answer = await send(Stamp(clock: begun, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
+    func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
+        let startStamp = clock.mint(above: 0)
+        let answer = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
         // The clock may have moved backwards meanwhile.
-        if case .unanswered(let failure) = answer, failure == .closed || failure == .timedOut, begun <= clock.reading() {
-            lastUnanswered.max(begun, ordering: .relaxed)
+        if case .unanswered(let failure) = answer, failure == .closed || failure == .timedOut, startStamp <= clock.reading() {
+            lastUnanswered.max(startStamp, ordering: .relaxed)
         }
         return answer
     }

@@ -118,12 +118,12 @@ package final class PlacementUpdater: Sendable {
             }
             // A large placement is expensive to build, and a rolling deploy changes the list constantly. Pause to use at most a tenth of a
             // core, but for no more than 100 ms, because requests for moved keys wait until the peers agree.
-            var took: Int64 = 0
+            var elapsed: Int64 = 0
             await writes.gate.pass {
-                let began = ClusterClock.monotonicNanoseconds
-                if update(view: view) { took = ClusterClock.monotonicNanoseconds - began }
+                let startedAt = ClusterClock.monotonicNanoseconds
+                if update(view: view) { elapsed = ClusterClock.monotonicNanoseconds - startedAt }
             }
-            try? await ClusterClock.sleep(for: .nanoseconds(min(9 * took, 100_000_000)))
+            try? await ClusterClock.sleep(for: .nanoseconds(min(9 * elapsed, 100_000_000)))
         }
     }
 

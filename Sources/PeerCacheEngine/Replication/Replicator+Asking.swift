@@ -17,8 +17,8 @@ extension Replicator {
         }
     }
 
-    private func claim(_ claim: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Answer {
-        switch await cluster.call(other, Message(.claim(placement: placement), body: claim), patience: Self.transferPatience) {
+    private func claim(_ encodedRequest: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Answer {
+        switch await cluster.call(other, Message(.claim(placement: placement), body: encodedRequest), patience: Self.transferPatience) {
         case .body(let report): report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
         case .notOwner: .disagrees
         default: .none
@@ -26,8 +26,8 @@ extension Replicator {
     }
 
     /// Applies a `removeAll` that another peer has reported, in case this peer missed it.
-    package func clear(_ cacheName: UnsafeRawBufferPointer, upTo floor: Stamp) {
-        if cluster.clock.accepts(floor), let cache = caches[cacheName] { cache.clearHere(upTo: floor) }
+    package func clear(_ cacheName: UnsafeRawBufferPointer, upTo watermark: Stamp) {
+        if cluster.clock.accepts(watermark), let cache = caches[cacheName] { cache.clearHere(upTo: watermark) }
     }
 
     package var slotExchange: SlotExchange {
@@ -72,7 +72,7 @@ extension Replicator {
         for deferred in result.deferred {
             if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
         }
-        for floor in result.floors { store.raiseFloor(floor) }
+        for watermark in result.floors { store.raiseFloor(watermark) }
         return (result, isComplete)
     }
 
@@ -95,8 +95,8 @@ extension Replicator {
             return found.bytes.readableBytes
         }
         // Reject late writes up to this stamp. If the peer did not respond, stop just below it, so that the value can still arrive.
-        let floor = if case .unknown = fetched { stamp.predecessor } else { stamp }
-        store.raiseFloor(for: cache.id(hash), to: floor)
+        let watermark = if case .unknown = fetched { stamp.predecessor } else { stamp }
+        store.raiseFloor(for: cache.id(hash), to: watermark)
         key.bytes.withUnsafeBytes { bytes in
             guard store.wants(cache.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
             _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
@@ -140,18 +140,18 @@ extension Replicator {
             let connection = cluster.directory.connection(to: other)
         else { return .none }
         let caches = caches.byIndex
-        var isShipped = true
+        var allSent = true
         let result = page.withUnsafeReadableBytes { bytes in
             slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
                 guard let cache = caches[id.cache] else { return }
                 let isSent = connection.post(cache.message(.replicate(info.stamp), key: Array(key), content: Content(info, value)))
                 cluster.counters.add(isSent ? .entriesShipped : .copiesDropped)
-                isShipped = isShipped && isSent
+                allSent = allSent && isSent
             }
         }
         guard let result else { return .none }
         cluster.counters.add(.bytesPulled, UInt64(result.bytes))
-        guard isShipped else { return .none }
+        guard allSent else { return .none }
         cluster.counters.add(.bucketsRepaired)
         var bytes = result.bytes
         for deferred in result.deferred { bytes += await fetch(deferred, from: other) ?? 0 }

@@ -1,7 +1,7 @@
 /// Serves replication requests from other peers. They run in tasks, because waiting for the machine's lock could stall an event loop.
 extension Replicator {
     func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
-        let reply = message.reply, asker = reply.connection.peer
+        let reply = message.reply, requester = reply.connection.peer
         /// If `body` returns nil, the request is refused and its sender asks again later.
         func answerLater(_ body: @escaping @Sendable () -> [UInt8]?) {
             callers.beside(reply.connection) { [cluster] in reply.send(body().map { .body(ByteBuffer(bytes: $0)) } ?? cluster.notOwner) }
@@ -13,13 +13,13 @@ extension Replicator {
                 let (slots, isMissed) = try PageReader.claim(message.body), deadline = message.deadline
                 answerLater { [self] in
                     guard cluster.routing.digest == placement else { return nil }
-                    if isMissed { handle(.missed(slots, reportedBy: asker)) }
-                    return answer(to: slots, of: asker, placement: placement, until: deadline).map { slotExchange.encode($0) }
+                    if isMissed { handle(.missed(slots, reportedBy: requester)) }
+                    return answer(to: slots, of: requester, placement: placement, until: deadline).map { slotExchange.encode($0) }
                 }
             case .compare:
                 let others = try PageReader.compare(message.body)
                 answerLater { [self] in
-                    comparing { PageWriter.differences(slotExchange.differences(from: others, of: asker, isComparable: $0)) }
+                    comparing { PageWriter.differences(slotExchange.differences(from: others, of: requester, isComparable: $0)) }
                 }
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PageReader.pull(message.body)
@@ -27,7 +27,7 @@ extension Replicator {
                 // Check with the machine, because a slot that is stored only for strict caches would make the other caches look empty.
                 callers.beside(reply.connection) { [self] in
                     func sendable() -> PullRequest? {
-                        state.withLock { $0.machine.sendablePart(of: pull, to: asker, placement: placement) }
+                        state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }
                     }
                     guard let part = sendable() else { return reply.send(cluster.notOwner) }
                     if part.slots.isEmpty { return reply.refuse(.notHolder) }
@@ -38,9 +38,9 @@ extension Replicator {
         } catch { reply.refuse(.malformed) }
     }
 
-    /// - Parameter isGood: Called after the batch has been read. If it returns `false`, the other peer must retry.
-    private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isGood: () -> Bool = { true }) {
+    /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
+    private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
         guard let page = slotExchange.page(pull, withExpired: withExpired, since: since) else { return reply.refuse(.notHolder) }
-        reply.send(isGood() ? .body(ByteBuffer(bytes: page)) : .refused(.overloaded))
+        reply.send(isValid() ? .body(ByteBuffer(bytes: page)) : .refused(.overloaded))
     }
 }

@@ -116,7 +116,7 @@ package final class Replicator: Sendable {
     /// - Parameter deadline: The monotonic time in nanoseconds at which the requester gives up.
     /// - Returns: `nil` if the placements differ or the deadline has passed. On a busy machine, answering expired requests would leave no
     ///   time for the current ones.
-    package func answer(to slots: SlotSet, of asker: PeerID, placement: UInt64, until deadline: Int64) -> ClaimAnswer? {
+    package func answer(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> ClaimAnswer? {
         var calls: [ReplicaMachine.Effect] = []
         defer { send(calls) }
         return state.withLock { state in
@@ -124,7 +124,7 @@ package final class Replicator: Sendable {
             markMisses(&state)
             lease.reportChanges { calls += step($0, &state) }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = state.machine.answer(to: slots, of: asker, isEmpty: store.isBlank, into: &effects)
+            let answer = state.machine.answer(to: slots, of: requester, isEmpty: store.isBlank, into: &effects)
             carryOut(effects, state)
             return answer
         }
@@ -188,19 +188,19 @@ package final class Replicator: Sendable {
     }
 
     /// Discards a slot's entries of some caches, and frees the slot if no machine has a copy of it any more.
-    package func forget(_ slot: Slot, _ state: State, where isGone: (UntypedCache) -> Bool) {
+    package func forget(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
         guard holds(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
             return store.forget(slot)
         }
-        let gone = Set(caches.all.filter(isGone).map(\.index))  // Used only for lookups.
-        if !gone.isEmpty { store.forget(slot) { gone.contains($0) } }
+        let droppedCaches = Set(caches.all.filter(shouldDrop).map(\.index))  // Used only for lookups.
+        if !droppedCaches.isEmpty { store.forget(slot) { droppedCaches.contains($0) } }
     }
 
     package func send(_ effects: [ReplicaMachine.Effect]) {
         for effect in effects {
             switch effect {
-            case .call(let id, let question, let other):
-                let task = cluster.tasks.start { self.handle(.answered(id, await self.ask(question, of: other, call: id))) }
+            case .call(let id, let request, let other):
+                let task = cluster.tasks.start { self.handle(.answered(id, await self.ask(request, of: other, call: id))) }
                 if task == nil { inbox.withLock { $0.failedCalls.append(id) } }
             case .synchronize(let other): cluster.synchronize(with: other)
             case .store, .publish: break

@@ -15,21 +15,21 @@ package struct CacheRequest {
     package var key: HashedKey { HashedKey(bytes: Array(message.key), hash: hash) }
     package var reply: Reply { message.reply }
 
-    /// Responds with the stored value. Returns `false` without responding if there is none, or if `isGood` fails when the value is read.
+    /// Responds with the stored value. Returns `false` without responding if there is none, or if `isStillValid` fails when the value is read.
     /// - Parameters:
     ///   - keepsNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
     ///   - isSmall: Whether to treat a value that would be sent in chunks as missing.
     ///   - refreshes: Whether to refresh the value if it is due.
-    ///   - vanished: The status to send if a large value disappears, or `isGood` fails, before the value is copied.
+    ///   - vanished: The status to send if a large value disappears, or `isStillValid` fails, before the value is copied.
     package func answerHeld(
         keepsNear: Bool = false, orExpired: Bool = false, isSmall: Bool = false, refreshes: Bool = false,
-        else vanished: ResponseStatus = .absent, if isGood: @escaping @Sendable () -> Bool = { true }
+        else vanished: ResponseStatus = .absent, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) -> Bool {
         var isAnswered = false, largeBytes = 0, due: Stamp?
         let withTags = message.wantsTags, reader = keepsNear ? reply.connection.peer : nil, now = cache.cluster.clock.tick()
         _ = cache.visitHeld(view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: withTags) {
             info, content, near in
-            guard isGood() else { return }
+            guard isStillValid() else { return }
             isAnswered = true
             if refreshes, cache.isDue(hash, info) { due = info.stamp }
             guard content.byteCount == info.valueBytes + (withTags ? info.tagBytes : 0) else { return largeBytes = info.valueBytes }
@@ -42,7 +42,8 @@ package struct CacheRequest {
         guard largeBytes > 0 else { return isAnswered }
         if isSmall { return false }
         cache.answerLarge(
-            key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: vanished, if: isGood)
+            key, byteCount: largeBytes, reply, keepsNear: keepsNear, orExpired: orExpired, withTags: withTags, else: vanished,
+            if: isStillValid)
         return true
     }
 
@@ -80,12 +81,12 @@ extension UntypedCache {
     /// Answers with a large stored value. It is copied only when the connection has room for it, and not on the event loop.
     func answerLarge(
         _ key: HashedKey, byteCount: Int, _ reply: Reply, keepsNear: Bool, orExpired: Bool = false, withTags: Bool, miss: WireMiss? = nil,
-        else vanished: ResponseStatus, if isGood: @escaping @Sendable () -> Bool = { true }
+        else vanished: ResponseStatus, if isStillValid: @escaping @Sendable () -> Bool = { true }
     ) {
         reply.connection.whenRoom(for: byteCount, answering: reply.id, isKept: false) { [self] in
             let answer: @Sendable () -> Void = { [self] in
                 defer { reply.connection.giveBack(room: byteCount) }
-                guard let found = heldLarge(key, byteCount: byteCount, orExpired: orExpired), isGood() else {
+                guard let found = heldLarge(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
                     // `noLoader` is an owner's authoritative miss, but the slot may have been handed off and released meanwhile.
                     if vanished == .noLoader, !replicator.isServing(key.hash) { return reply.send(cluster.notOwner) }
                     return reply.send(vanished == .absent ? .absent(known: guardStamp(key)) : .refused(vanished))

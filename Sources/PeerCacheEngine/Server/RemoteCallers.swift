@@ -117,25 +117,25 @@ package final class RemoteCallers: Sendable {
         let entered = callers.withLock { $0[connection]?.enter(Load(cache: cache, waiter: 0), request) ?? nil }
         guard let ticket = entered else { return answer(.refused) }
         let waiter = cache.joinLoad(key, known: known, offers: offers) { result in
-            let isThere = self.callers.withLock { callers in
-                let isThere = callers[connection]?.loads[request]?[ticket] != nil
+            let isRegistered = self.callers.withLock { callers in
+                let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
                 callers[connection]?.leave(request, ticket)
-                if isThere, case .lease(let lease) = result {
+                if isRegistered, case .lease(let lease) = result {
                     callers[connection]?.leases[LeaseID(cache: cache.index, number: lease.number)] = Lease(cache: cache, request: request)
                 }
-                return isThere
+                return isRegistered
             }
             // If the caller has cancelled or disconnected, pass the lease on to the next waiter.
-            if !isThere, case .lease(let lease) = result { return cache.loads.abandon(lease.number) }
+            if !isRegistered, case .lease(let lease) = result { return cache.loads.abandon(lease.number) }
             answer(result)
         }
-        let isThere = callers.withLock { callers in
+        let isRegistered = callers.withLock { callers in
             guard callers[connection]?.loads[request]?[ticket] != nil else { return false }
             callers[connection]?.loads[request]?[ticket]?.waiter = waiter
             return true
         }
         // The request was completed or cancelled before the waiter's ID could be recorded.
-        if !isThere { cache.loads.abandon(waiter, isHolder: false) }
+        if !isRegistered { cache.loads.abandon(waiter, isHolder: false) }
     }
 
     /// Starts tracking a connection until it closes. Call this on the connection's event loop.

@@ -54,9 +54,9 @@ struct RequestServer: MessageHandler {
         case .writeMany(let begun, let fence, let ttl, let jitter, let isRemoval):
             owner.serveWriteMany(request, begun: begun, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
         case .look(let isReadOnly, let wantsTurn): owner.serveLook(request, isReadOnly: isReadOnly, wantsTurn: wantsTurn)
-        case .change(_, let expected, let turn, let kept):
-            owner.serveChange(request, after: Look(found: nil, guardStamp: expected, turn: turn), keeping: kept)
-        case .endTurn(let turn): request.cache.updateQueue.end(request.key.bytes, turn)
+        case .change(_, let expected, let lockToken, let preserved):
+            owner.serveChange(request, after: Look(found: nil, guardStamp: expected, turn: lockToken), keeping: preserved)
+        case .endTurn(let lockToken): request.cache.updateQueue.end(request.key.bytes, lockToken)
         default: request.reply.refuse(.incompatible)
         }
     }

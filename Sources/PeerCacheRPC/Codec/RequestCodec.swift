@@ -75,11 +75,11 @@ extension Request {
             wire.kind = .look
             set(.readOnly, if: isReadOnly)
             set(.turn, if: wantsTurn)
-        case .change(let begun, let expected, let turn, let kept):
-            (wire.kind, wire.stamp, wire.guardStamp, wire.turn) = (.change, begun, expected, turn)
-            set(.sameEnd, if: kept.contains(.end))
-            set(.sameTags, if: kept.contains(.tags))
-        case .endTurn(let turn): (wire.kind, wire.turn, wire.flags) = (.change, turn, .turn)
+        case .change(let begun, let expected, let lockToken, let preserved):
+            (wire.kind, wire.stamp, wire.guardStamp, wire.turn) = (.change, begun, expected, lockToken)
+            set(.sameEnd, if: preserved.contains(.end))
+            set(.sameTags, if: preserved.contains(.tags))
+        case .endTurn(let lockToken): (wire.kind, wire.turn, wire.flags) = (.change, lockToken, .turn)
         case .clear(let stamp, let scope), .removeLegacyTags(_, let stamp, let scope):
             (wire.kind, wire.stamp) = (.clearCache, stamp)
             set(scope)

@@ -75,15 +75,15 @@ package struct Reply: Sendable {
             (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
         case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
         case .inspected(.missing(let miss, let age, let removal)): (wire.miss, wire.ttlMilliseconds, wire.stamp) = (miss, age, removal)
-        case .look(let look):
-            (wire.stamp, wire.near) = (look.guardStamp, look.turn)
-            if let found = look.found { put(found) }
+        case .look(let versioned):
+            (wire.stamp, wire.near) = (versioned.guardStamp, versioned.turn)
+            if let found = versioned.found { put(found) }
         case .written(let stamp, let number): (wire.stamp, wire.near) = (stamp, number)
         case .superseded(let stamp), .applied(_, let stamp): wire.stamp = stamp
         case .writtenMany(let skipped, let stamp): (value, wire.stamp) = (skipped, stamp)
         case .clock(let clock): wire.copiedThrough = clock
         case .vote(let vote): (wire.stamp, wire.sourceVersion) = (vote.guardStamp, vote.version)
-        case .outdated(let known, let isUnsure): (wire.stamp, wire.near) = (known, isUnsure ? 1 : 0)
+        case .outdated(let known, let mayConflict): (wire.stamp, wire.near) = (known, mayConflict ? 1 : 0)
         case .everywhere(let bytes, let stamp, let schema): (value, wire.stamp, wire.sourceVersion) = (bytes, stamp, schema)
         case .notOwner(let placement): wire.placement = placement
         case .loadFailed(let message), .timedOut(let message): text = message

@@ -18,8 +18,10 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
         storage.add(at: start + width - 1, UInt64(max(0, nanoseconds)))
     }
 
-    /// Records the time elapsed since `began`, a reading of the monotonic clock.
-    package func record(_ series: Series, since began: Int64) { record(series, nanoseconds: ClusterClock.monotonicNanoseconds &- began) }
+    /// Records the time elapsed since `startedAt`, a reading of the monotonic clock.
+    package func record(_ series: Series, since startedAt: Int64) {
+        record(series, nanoseconds: ClusterClock.monotonicNanoseconds &- startedAt)
+    }
 
     /// Returns the totals of a series, in O(buckets × stripes).
     package func reading(_ series: Series) -> HistogramReading {

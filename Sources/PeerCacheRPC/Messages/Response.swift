@@ -49,7 +49,7 @@ package enum Response: Sendable {
         case .load: .load
         case .inspected(.stored): .ok
         case .inspected(.missing): .absent
-        case .look(let look): look.found == nil ? .absent : .ok
+        case .look(let versioned): versioned.found == nil ? .absent : .ok
         case .superseded: .superseded
         case .vote(let vote): vote.isHeld ? vote.isTombstone ? .removed : .held : .absent
         case .notOwner: .notOwner

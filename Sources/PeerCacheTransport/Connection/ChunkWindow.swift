@@ -50,11 +50,11 @@ package struct ChunkWindow: Sendable {
             // Halve the window to drain the queue, so that queueing delay is not mistaken for the latency of the link.
             (shortest, shortestNow, count, size, fast) = (shortestNow, .max, 0, max(1, size / 2), 0)
         }
-        let more = max(0, time - shortest)
-        if more > shortest / 2 {
+        let queueingDelay = max(0, time - shortest)
+        if queueingDelay > shortest / 2 {
             // Keep at least two, so that one chunk is in transit while the other is being acknowledged.
             (size, fast) = (max(min(size, 2), size - 1), 0)
-        } else if more > shortest / 4 {
+        } else if queueingDelay > shortest / 4 {
             fast = 0
         } else if isFull {
             fast += 1

@@ -60,7 +60,7 @@ extension PeerConnection {
         while true {
             let isWritable = channel.isWritable
             var admits = false
-            var (urgent, block, again): (OutgoingFrames?, OutgoingFrames?, Bool) = state.withLock { state in
+            var (urgent, block, hasMore): (OutgoingFrames?, OutgoingFrames?, Bool) = state.withLock { state in
                 guard isWritable, !state.isClosed else {
                     // `writabilityChanged` resumes the flush. Mark it as scheduled until then, so that callers do not wake the loop.
                     state.isFlushScheduled = true
@@ -72,14 +72,14 @@ extension PeerConnection {
                 // Read the clock under the lock, so that a frame's reading is never older than a stamp in it.
                 let urgent = takeUrgent(&state)
                 let block = state.frames.isEmpty ? nil : sealer.number(state.frames.takeBlock(hlc: clock.reading()))
-                let again = !state.frames.isEmpty || (!state.large.isEmpty && state.window.isOpen)
-                state.isFlushScheduled = again || state.isReading
+                let hasMore = !state.frames.isEmpty || (!state.large.isEmpty && state.window.isOpen)
+                state.isFlushScheduled = hasMore || state.isReading
                 if urgent != nil || block != nil {
                     state.mayHoldBytes = true
                 } else if state.mayHoldBytes, hasFewCalls(state) {
                     state.mayHoldBytes = holdsBytes
                 }
-                return (urgent, block, again)
+                return (urgent, block, hasMore)
             }
             // No direct write can overtake these bytes, because `mayHoldBytes` is set. Use `take()`, because a buffer is encrypted in place
             // only if it is uniquely referenced.
@@ -90,7 +90,7 @@ extension PeerConnection {
             }
             if let bytes { channel.writeAndFlush(bytes, promise: nil) }
             if admits { admit() }
-            if !again { return }
+            if !hasMore { return }
         }
     }
 
@@ -144,15 +144,15 @@ extension PeerConnection {
     /// Sends the goodbye once drained, and closes after both goodbyes or at the deadline. Must be called on the event loop.
     func advanceEnding() {
         let now = ClusterClock.monotonicNanoseconds
-        let (says, closes): (Bool, Bool) = state.withLock { state in
+        let (sendsGoodbye, shouldClose): (Bool, Bool) = state.withLock { state in
             guard let deadline = state.ending.deadline, !state.isClosed else { return (false, false) }
             let isIdle = state.table.count == 0 && state.frames.isEmpty && state.gossip.isEmpty && state.room.isEmpty
-            let says = isIdle && !state.ending.hasSaidGoodbye
-            if says { state.ending.hasSaidGoodbye = true }
-            return (says, now >= deadline || (state.ending.hasSaidGoodbye && state.ending.hasHeardGoodbye))
+            let sendsGoodbye = isIdle && !state.ending.hasSaidGoodbye
+            if sendsGoodbye { state.ending.hasSaidGoodbye = true }
+            return (sendsGoodbye, now >= deadline || (state.ending.hasSaidGoodbye && state.ending.hasHeardGoodbye))
         }
-        if says, let last = lastFrame(.duplicate) { channel.writeAndFlush(last, promise: nil) }
-        if closes { channel.close(promise: nil) }
+        if sendsGoodbye, let last = lastFrame(.duplicate) { channel.writeAndFlush(last, promise: nil) }
+        if shouldClose { channel.close(promise: nil) }
     }
 
     private func lastFrame(_ goodbye: Goodbye) -> ByteBuffer? {

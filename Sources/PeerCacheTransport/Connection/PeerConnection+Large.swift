@@ -42,27 +42,27 @@ extension PeerConnection {
         var isEmpty: Bool { bytes == 0 && waiting.isEmpty }
         var keptBytes: Int { waiting.reduce(0) { $1.isKept ? $0 + $1.bytes : $0 } }
 
-        /// Whether `more` bytes fit into the budget. A single value always fits, whatever its size.
-        func fits(_ more: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + more <= bytesMax }
+        /// Whether `additional` bytes fit into the budget. A single value always fits, whatever its size.
+        func fits(_ additional: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + additional <= bytesMax }
 
-        mutating func take(_ turn: Turn) -> WaitingForRoom? {
-            waiting.firstIndex { $0.turn == turn }.map { waiting.remove(at: $0) }
+        mutating func take(_ reservationID: Turn) -> WaitingForRoom? {
+            waiting.firstIndex { $0.turn == reservationID }.map { waiting.remove(at: $0) }
         }
 
         /// Removes and returns the expired waiters, and the oldest of those without a waiting caller once they exceed `leftBytesMax`.
         mutating func takeLate(nowNanoseconds: Int64, leftBytesMax: Int) -> [WaitingForRoom] {
-            var late: [WaitingForRoom] = [], rest = Deque<WaitingForRoom>(), leftBytes = 0
+            var expired: [WaitingForRoom] = [], rest = Deque<WaitingForRoom>(), leftBytes = 0
             for one in waiting.reversed() {
-                let isLeft = one.isLeft?() == true
-                if isLeft { leftBytes += one.bytes }
-                if one.deadlineNanoseconds <= nowNanoseconds || (isLeft && leftBytes > leftBytesMax) {
-                    late.append(one)
+                let wasAbandoned = one.isLeft?() == true
+                if wasAbandoned { leftBytes += one.bytes }
+                if one.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && leftBytes > leftBytesMax) {
+                    expired.append(one)
                 } else {
                     rest.prepend(one)
                 }
             }
             waiting = rest
-            return late
+            return expired
         }
     }
 
@@ -74,20 +74,22 @@ extension PeerConnection {
     func room(
         for bytes: Int, isKept: Bool, isLeft: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64
     ) async -> PeerCallError? {
-        let turn = state.withLock { state in
+        let reservationID = state.withLock { state in
             state.transfers &+= 1
             return Turn.call(state.transfers)
         }
         return await withTaskCancellationHandler {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<PeerCallError?, Never>) in
                 wait(
-                    WaitingForRoom(turn: turn, bytes: bytes, isKept: isKept, isLeft: isLeft, deadlineNanoseconds: deadlineNanoseconds) {
+                    WaitingForRoom(
+                        turn: reservationID, bytes: bytes, isKept: isKept, isLeft: isLeft, deadlineNanoseconds: deadlineNanoseconds
+                    ) {
                         continuation.resume(returning: $0)
                     })
-                if Task.isCancelled { withdraw(turn) }
+                if Task.isCancelled { withdraw(reservationID) }
             }
         } onCancel: {
-            withdraw(turn)
+            withdraw(reservationID)
         }
     }
 
@@ -140,8 +142,8 @@ extension PeerConnection {
         }
     }
 
-    private func withdraw(_ turn: Turn) {
-        let waiting = state.withLock { $0.room.take(turn) }
+    private func withdraw(_ reservationID: Turn) {
+        let waiting = state.withLock { $0.room.take(reservationID) }
         waiting?.go(.cancelled)
         // The next waiter may fit now.
         if waiting != nil { admit() }

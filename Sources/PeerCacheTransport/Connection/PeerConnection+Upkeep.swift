@@ -29,7 +29,7 @@ extension PeerConnection {
 
     /// Fails requests that have timed out, and closes the connection if it is making no progress.
     func sweep(nowNanoseconds: Int64) {
-        let (expired, late, isStalled, asks) = state.withLock { state in
+        let (expired, expiredReservations, isStalled, shouldProbe) = state.withLock { state in
             let silentMax = limits.silentMax.nanosecondsSaturating
             state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probed } ?? 0
             state.isSilent = state.unansweredNanoseconds > silentMax * 3 / 5 && nowNanoseconds - state.heardNanoseconds > silentMax
@@ -42,13 +42,13 @@ extension PeerConnection {
             }
             let waitingSince = state.stalledSince ?? (state.large.isEmpty ? nil : state.window.waitingSince)
             let isStalled = waitingSince.map { nowNanoseconds - $0 > limits.stalledMax.nanosecondsSaturating } ?? false
-            let late = state.room.takeLate(nowNanoseconds: nowNanoseconds, leftBytesMax: limits.largeBytesMax)
-            return (expired, late, isStalled, askForLife(&state, nowNanoseconds))
+            let expiredReservations = state.room.takeLate(nowNanoseconds: nowNanoseconds, leftBytesMax: limits.largeBytesMax)
+            return (expired, expiredReservations, isStalled, askForLife(&state, nowNanoseconds))
         }
-        for one in late { one.go(.overloaded) }
-        if !late.isEmpty || !expired.isEmpty { admit() }
+        for one in expiredReservations { one.go(.overloaded) }
+        if !expiredReservations.isEmpty || !expired.isEmpty { admit() }
         for (_, waiter) in expired { waiter.resume(returning: .failure(.timedOut)) }
-        if isStalled { giveUp() } else if !expired.isEmpty || asks { flush() }
+        if isStalled { giveUp() } else if !expired.isEmpty || shouldProbe { flush() }
         advanceEnding()
     }
 
@@ -61,9 +61,9 @@ extension PeerConnection {
         else { return false }
         state.askedNanoseconds = nowNanoseconds
         state.transfers &+= 1
-        var question = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-        question.id = 1 << 63 | state.transfers
-        state.frames.append(question)
+        var probe = WireRequest(kind: .readClock, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+        probe.id = 1 << 63 | state.transfers
+        state.frames.append(probe)
         return true
     }
 }

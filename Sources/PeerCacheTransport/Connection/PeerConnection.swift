@@ -239,11 +239,11 @@ package final class PeerConnection: Sendable {
                 if let large { enqueue(large, id: response.id, isResponse: true, &state) }
             } else {
                 guard state.frames.byteCount < 2 * limits.outboundBytesMax else { return (true, false) }
-                let bringsValue = large != nil || response.value.count > 0
+                let hasValue = large != nil || response.value.count > 0
                 // A `load` response keeps its status and omits only the old value, because otherwise the lease would be lost.
-                var bare = WireResponse(id: response.id, status: response.status == .load ? .load : .overloaded)
-                bare.lease = response.lease
-                state.frames.append(bringsValue ? bare : response)
+                var emptyResponse = WireResponse(id: response.id, status: response.status == .load ? .load : .overloaded)
+                emptyResponse.lease = response.lease
+                state.frames.append(hasValue ? emptyResponse : response)
             }
             return (false, beginFlush(&state))
         }
@@ -328,13 +328,13 @@ package final class PeerConnection: Sendable {
 
     /// Cancels a request whose task was cancelled. If it is not registered yet, `call` notices the cancellation after registering it.
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {
-        let (waiter, schedules, makesRoom) = state.withLock { state in
+        let (waiter, schedules, freesBudget) = state.withLock { state in
             let id = registered.load(ordering: .relaxed)
             guard let waiter = state.table.take(id) else { return (PendingCall?.none, false, false) }
             state.frames.append(cancel: id)
             return (waiter, beginFlush(&state), stopSending(id, isResponse: false, &state))
         }
-        if makesRoom { admit() }
+        if freesBudget { admit() }
         if schedules { scheduleFlush() }
         waiter?.resume(returning: .failure(.cancelled))
     }

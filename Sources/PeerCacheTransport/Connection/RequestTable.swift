@@ -69,9 +69,9 @@ package struct RequestTable<Waiter> {
         guard count > 0 else { return [] }
         var expired: [(UInt64, Waiter)] = []
         for index in entries.indices {
-            let isLate = entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore
+            let hasTimedOut = entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore
             let isAbandoned = silence.flatMap { entries[index].silenceLimit?.isExceeded(by: $0, now: nowNanoseconds) } ?? false
-            if isLate || isAbandoned, case .waiting(let waiter) = entries[index].state {
+            if hasTimedOut || isAbandoned, case .waiting(let waiter) = entries[index].state {
                 expired.append((Self.id(index, entries[index].generation), waiter))
                 release(index)
             }

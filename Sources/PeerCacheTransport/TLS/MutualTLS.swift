@@ -107,15 +107,15 @@ private struct Contents: Equatable {
         roots = try Self.read(files.roots, "the root certificates")
     }
 
-    private static func read(_ path: String, _ what: String) throws(SecurityConfigurationError) -> [UInt8] {
+    private static func read(_ path: String, _ subject: String) throws(SecurityConfigurationError) -> [UInt8] {
         let bytes: [UInt8]
         // The PEM parser skips a block whose first line begins with a byte-order mark. Concatenated files can have several marks.
         do { bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: []) } catch {
             throw SecurityConfigurationError(
-                message: "security: \(what) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file")
+                message: "security: \(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file")
         }
         guard !bytes.isEmpty else {
-            throw SecurityConfigurationError(message: "security: \(what) should be in \"\(path)\", which is empty")
+            throw SecurityConfigurationError(message: "security: \(subject) should be in \"\(path)\", which is empty")
         }
         return bytes
     }
@@ -139,16 +139,16 @@ private struct Contents: Equatable {
     private static func isAuthority(_ certificate: [UInt8]) -> Bool {
         guard let name = certificate.firstRange(of: [0x06, 0x03, 0x55, 0x1d, 0x13]) else { return false }
         var rest = certificate[name.upperBound...]
-        let yes: [UInt8] = [0x01, 0x01, 0xff]
-        if rest.starts(with: yes) { rest = rest.dropFirst(yes.count) }  // Skip the extension's `critical` flag.
+        let derTrue: [UInt8] = [0x01, 0x01, 0xff]
+        if rest.starts(with: derTrue) { rest = rest.dropFirst(derTrue.count) }  // Skip the extension's `critical` flag.
         // The CA flag is inside a SEQUENCE inside an OCTET STRING, each of which has a two-byte header.
-        return rest.dropFirst(4).starts(with: yes)
+        return rest.dropFirst(4).starts(with: derTrue)
     }
 
     func context(_ files: CertificateFiles, _ logger: Logger) throws(SecurityConfigurationError) -> NIOSSLContext {
-        func parse<Parsed>(_ what: String, _ path: String, _ body: () throws -> Parsed) throws(SecurityConfigurationError) -> Parsed {
+        func parse<Parsed>(_ subject: String, _ path: String, _ body: () throws -> Parsed) throws(SecurityConfigurationError) -> Parsed {
             do { return try body() } catch {
-                throw SecurityConfigurationError(message: "security: \"\(path)\" has no \(what) in PEM format (\(error))")
+                throw SecurityConfigurationError(message: "security: \"\(path)\" has no \(subject) in PEM format (\(error))")
             }
         }
         let chain = try parse("certificate", files.certificate) { try NIOSSLCertificate.fromPEMBytes(self.certificate) }
