@@ -106,7 +106,7 @@ package struct QuorumStage {
             quorum.now += 1_000
             quorum.deliver(next.message, from: next.from, to: next.to)
         }
-        quorum.problem = "the messages have no end"
+        quorum.problem = "the peers did not stop sending messages"
     }
 
     /// Drops the messages in flight that match `isLost`.

@@ -10,7 +10,7 @@ extension SimulatedCluster {
         case .joined(let record):
             counts.joined += 1
             if let subject = numbers[record.id], peers[subject].isStranger != peer.isStranger {
-                violate("peer \(peer.number) took a peer of another cluster, \(subject), for a member")
+                violate("peer \(peer.number) accepted peer \(subject) of another cluster as a member")
             }
         case .suspected: counts.suspected += 1
         case .refuted: counts.refuted += 1
@@ -28,7 +28,7 @@ extension SimulatedCluster {
 
     /// Handles a duplicate identity as the machine's owner must: by joining again with a new identity and a new machine.
     private func redraw(_ peer: SimulatedPeer) {
-        if !cloned.contains(peer.id) { violate("peer \(peer.number) saw a duplicate of itself where there is none") }
+        if !cloned.contains(peer.id) { violate("peer \(peer.number) wrongly detected a duplicate of its identity") }
         after(1_000_000) { cluster in
             guard peer.isUp else { return }
             cluster.counts.redrawn += 1
@@ -70,7 +70,7 @@ extension SimulatedCluster {
         var position = 0, present = 0
         for member in view.members {
             let now = KnownMember(id: member.record.id, incarnation: member.record.incarnation, status: member.status)
-            if let last = known.last, last.id >= now.id { violate("peer \(peer.number) has a table out of order") }
+            if let last = known.last, last.id >= now.id { violate("peer \(peer.number) has an unsorted member table") }
             known.append(now)
             if member.status.isPresent { present += 1 }
             while position < peer.known.count, peer.known[position].id < now.id { position += 1 }
@@ -80,13 +80,13 @@ extension SimulatedCluster {
             checkBelief(member, at: peer)
         }
         if let mine = view.member(peer.id) {
-            if mine.status == .dead || mine.status == .suspect { violate("peer \(peer.number) holds itself for \(mine.status)") }
+            if mine.status == .dead || mine.status == .suspect { violate("peer \(peer.number) considers itself \(mine.status)") }
         } else {
             violate("peer \(peer.number) is not in its own table")
         }
         let departed = view.members.count - present
         if departed > max(scenario.configuration.departedMax, 4 * max(1, present)) {
-            violate("peer \(peer.number) keeps \(departed) departed members beside \(present)")
+            violate("peer \(peer.number) keeps \(departed) departed members with only \(present) present")
         }
         peer.known = known
     }
@@ -95,7 +95,7 @@ extension SimulatedCluster {
     private func checkStep(from old: KnownMember, to new: KnownMember, at peer: SimulatedPeer) {
         let subject = { "of \(self.numbers[new.id].map(String.init) ?? new.id.description) at peer \(peer.number)" }
         if new.incarnation < old.incarnation { violate("incarnation \(subject()) fell from \(old.incarnation) to \(new.incarnation)") }
-        if old.status == .left, new.status != .left { violate("a left member came back as \(new.status), \(subject())") }
+        if old.status == .left, new.status != .left { violate("a member that had left came back as \(new.status), \(subject())") }
         if old.status == .dead, new.status != .dead, new.status != .left, new.incarnation <= old.incarnation {
             violate("dead became \(new.status) at incarnation \(new.incarnation), \(subject())")
         }
@@ -109,10 +109,10 @@ extension SimulatedCluster {
         guard let number = numbers[member.record.id] else { return violate("peer \(peer.number) knows a member that never started") }
         let subject = peers[number]
         if !cloned.contains(member.record.id), member.record.incarnation > subject.machine.me.incarnation {
-            violate("peer \(peer.number) holds \(number) at incarnation \(member.record.incarnation), which it never issued")
+            violate("peer \(peer.number) has \(number) at incarnation \(member.record.incarnation), which was never issued")
         }
         if member.status == .leaving || member.status == .left, !subject.hasLeft {
-            violate("peer \(peer.number) holds \(number) for \(member.status), which it never said")
+            violate("peer \(peer.number) considers \(number) \(member.status), but that peer never announced it")
         }
     }
 
@@ -124,23 +124,23 @@ extension SimulatedCluster {
         advance(to: scenario.length)
         heal()
         let healed = advance(upTo: scenario.healLimit, step: 250_000_000) { $0.agrees }
-        if healed == nil { violate("views differ \(scenario.healLimit / 1_000_000_000) s after the network was whole") }
+        if healed == nil { violate("views differ \(scenario.healLimit / 1_000_000_000) s after the network healed") }
         // The views must still agree after all timers from the last faults have fired, without further deaths in between.
         advance(by: 20_000_000_000)
-        if healed != nil, !agrees { violate("views that were equal came to differ") }
+        if healed != nil, !agrees { violate("views diverged again after converging") }
         // An accusation that never reached its target expires after at most 18 s, or 8 times that on a peer with poor local health.
         if present.contains(where: { !peers[$0].machine.isCalm }) {
             _ = advance(upTo: 150_000_000_000, step: 250_000_000) { cluster in
                 cluster.present.allSatisfy { cluster.peers[$0].machine.isCalm }
             }
         }
-        for number in present where !peers[number].machine.isCalm { violate("peer \(number) is not calm long after the last fault") }
+        for number in present where !peers[number].machine.isCalm { violate("peer \(number) is not quiescent long after the last fault") }
         checkTables()
         for verdict in wrongVerdicts where !verdict.isExcused {
-            violate("peer \(verdict.observer) declared \(verdict.subject) dead (\(verdict.cause)), which ran undisturbed")
+            violate("peer \(verdict.observer) declared \(verdict.subject) dead (\(verdict.cause)) although no fault affected it")
         }
         if counts.messages == 0 || present.count > 1 && counts.joined == 0 { violate("the run exercised nothing") }
-        if !scenario.faults.isEmpty, counts.faultsDone == 0 { violate("no fault found anybody") }
+        if !scenario.faults.isEmpty, counts.faultsDone == 0 { violate("no fault had a target") }
         return violations
     }
 }

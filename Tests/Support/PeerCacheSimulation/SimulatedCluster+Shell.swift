@@ -25,7 +25,7 @@ extension SimulatedCluster {
     private func noteSpin(of peer: SimulatedPeer) {
         if peer.lastInputAt != time { (peer.lastInputAt, peer.inputsNow) = (time, 0) }
         peer.inputsNow += 1
-        if peer.inputsNow == 100_000 { violate("peer \(peer.number) took 100,000 inputs at one time") }
+        if peer.inputsNow == 100_000 { violate("peer \(peer.number) handled 100,000 inputs without time advancing") }
     }
 
     private func setTimer(of peer: SimulatedPeer) {

@@ -101,8 +101,8 @@ package struct SimulatedEverywhere {
         heal()
         run(until: 155_000 * Self.millisecond)
         let alive = peers.filter { $0.isAlive && !$0.isOld }
-        if Set(alive.map(\.machine.held)).count > 1 { fail("not all have the same value: \(alive.map(\.machine.held.clock))") }
-        if alive.contains(where: { $0.machine.held == .zero }) { fail("somebody has no value") }
+        if Set(alive.map(\.machine.held)).count > 1 { fail("instances have different values: \(alive.map(\.machine.held.clock))") }
+        if alive.contains(where: { $0.machine.held == .zero }) { fail("an instance has no value") }
     }
 
     private mutating func run(until end: Int64) {
@@ -236,7 +236,7 @@ package struct SimulatedEverywhere {
         }
         let late = now + 8_000 * Self.millisecond
         while problem == nil, !areEqual() {
-            guard now < late else { return fail("a kill leaves different values") }
+            guard now < late else { return fail("instances did not converge after a kill") }
             run(until: now + 10 * Self.millisecond)
         }
     }
@@ -283,7 +283,7 @@ package struct SimulatedEverywhere {
         for effect in peers[index].machine.step(now: instant(index)) {
             switch effect {
             case .compare(let other): self.index(of: other).map { call(index, $0) }
-            case .giveUp: fail("a load that ends is given up")
+            case .giveUp: fail("a load was abandoned although it would have finished")
             case .load(let number):
                 loads += 1
                 let stamp = Stamp(clock: peers[index].clock.tick(wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
@@ -348,13 +348,15 @@ package struct SimulatedEverywhere {
         guard peers[index].machine.take(stamp, isComplete: value.schema == peers[index].schema) else { return }
         peers[index].held = value
         guard peers[index].machine.shown == stamp else { return }
-        if value.schema != peers[index].schema { fail("readers see a value with other fields") }
+        if value.schema != peers[index].schema { fail("readers see a value with a different schema") }
         show(index, stamp, value.version, after: before)
     }
 
     private mutating func show(_ index: Int, _ stamp: Stamp, _ version: Int, after before: Stamp) {
         // The load that started last must win, within the clock skew.
-        if version < peers[index].version, began[before]! - began[stamp]! > 400 * Self.millisecond { fail("an instance went back") }
+        if version < peers[index].version, began[before]! - began[stamp]! > 400 * Self.millisecond {
+            fail("an instance reverted to an older value")
+        }
         peers[index].version = version
     }
 

@@ -14,7 +14,7 @@ extension SimulatedQuorum {
         }
         // A slot may also stay unavailable because a peer that has never voted cannot vouch for a voter list.
         let everybodyVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
-        if crashed <= bearable.min() ?? 0, everybodyVoted, scenario.mutant == nil { problem = "\(silent) slots stay silent" }
+        if crashed <= bearable.min() ?? 0, everybodyVoted, scenario.mutant == nil { problem = "\(silent) slots are still not voting" }
     }
 
     /// Checks that the history of each key is linearizable.
@@ -40,7 +40,7 @@ extension SimulatedQuorum {
                 }
             }
             if !history.isLinearizable {
-                problem = "key \(key): no order of \(history.events) explains what was read"
+                problem = "key \(key): the history is not linearizable: \(history.events)"
                 return
             }
         }

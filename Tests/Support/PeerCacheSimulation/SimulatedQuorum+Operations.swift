@@ -199,7 +199,7 @@ extension SimulatedQuorum {
         case .write(let stamp, let voters):
             figures.writeBacks += 1
             guard let content = contents[stamp] else {
-                problem = "operation \(id): \(stamp) is held and was never written"
+                problem = "operation \(id): \(stamp) is stored but was never written"
                 return false
             }
             if scenario.mutant == .lateWriteBack { write(id, stamp, content, to: voters) }

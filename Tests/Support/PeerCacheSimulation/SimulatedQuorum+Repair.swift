@@ -30,7 +30,7 @@ extension SimulatedQuorum {
                 }
             }
         }
-        guard result != nil else { return problem = "a page that cannot be read" }
+        guard result != nil else { return problem = "a transfer batch could not be decoded" }
         figures.repairs += 1
         for key in keys.indices { check(index, key) }
         for (key, stamp) in shipped { if let content = contents[stamp] { send(index, other, .ship(key: key, stamp, content)) } }

@@ -43,7 +43,7 @@ extension SimulatedQuorum {
         let placement = bytes.suffix(8).enumerated().reduce(UInt64(0)) { $0 | UInt64($1.element) << UInt64(8 * $1.offset) }
         let seal = Array(bytes.dropLast(8)).withUnsafeBytes { try? PageReader.seal($0, placement: placement).0 }
         guard let seal else {
-            problem = "a seal that cannot be read"
+            problem = "a seal could not be decoded"
             return nil
         }
         guard let answer = answer(index, seal) else {
@@ -56,7 +56,7 @@ extension SimulatedQuorum {
     mutating func sealed(_ index: Int, _ id: VoterMachine.CallID, _ bytes: [UInt8]?) {
         guard let bytes else { return step(index, .answered(id, .disagrees)) }
         guard let answer = bytes.withUnsafeBytes({ try? PageReader.sealAnswer($0) { _, _ in } }) else {
-            problem = "an answer to a seal that cannot be read"
+            problem = "a seal response could not be decoded"
             return
         }
         step(index, .answered(id, .sealed(answer)))
@@ -79,7 +79,7 @@ extension SimulatedQuorum {
         let isDoubtful = scenario.mutant != .blindFloorMerge
         let page = bytes.withUnsafeBytes { try? peers[index].store.takeIn($0, asked: pull, isDoubtful: isDoubtful, context) }
         guard let page else {
-            problem = "a page that cannot be read"
+            problem = "a transfer batch could not be decoded"
             return
         }
         figures.merges += 1
@@ -145,7 +145,7 @@ extension SimulatedQuorum {
 
     /// - Parameter isRefused: Simulates a store that has no room for the content.
     mutating func store(_ index: Int, key: Int, _ stamp: Stamp, _ content: Content, isRefused: Bool) -> WriteResult {
-        if let known = contents[stamp], known != content { problem = "stamp \(stamp) of two contents" }
+        if let known = contents[stamp], known != content { problem = "stamp \(stamp) was used for two different writes" }
         contents[stamp] = content
         mix(stamp.clock)
         if isRefused, scenario.mutant == .keepOldOnRefusedStore { return .forgotten }
@@ -166,7 +166,7 @@ extension SimulatedQuorum {
     mutating func check(_ index: Int, _ key: Int) {
         let stamp = guardStamp(index, key)
         if let before = peers[index].guards[key], before > stamp {
-            problem = "peer \(index) knew \(before) of key \(key), and now \(stamp)"
+            problem = "the latest known stamp of key \(key) at peer \(index) fell from \(before) to \(stamp)"
         }
         peers[index].guards[key] = stamp
     }

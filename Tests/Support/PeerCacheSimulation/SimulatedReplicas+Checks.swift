@@ -69,7 +69,7 @@ extension SimulatedReplicas {
             }
             if let broken = peers[index].store.checkInvariants() { problem = "peer \(index): \(broken)" }
         }
-        if scenario.surges, problem == nil, !isHeldByAll(table) { problem = "a slot has not all its copies" }
+        if scenario.surges, problem == nil, !isHeldByAll(table) { problem = "a slot is missing a replica" }
         checkCopies()
         checkCounts()
         checkSessionCopies()
@@ -79,7 +79,9 @@ extension SimulatedReplicas {
             let stamps = holders.map { held($0, key)?.stamp }
             // Anti-entropy does not compare entries near a watermark, so a silently lost removal can leave an earlier one in its place.
             let differOnlyInRemovals = scenario.silentLosses > 0 && holders.allSatisfy { held($0, key)?.row == nil }
-            if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals { problem = "key \(key): holders \(holders) hold \(stamps)" }
+            if Set(stamps.compactMap { $0 }).count > 1, !differOnlyInRemovals {
+                problem = "key \(key): replicas \(holders) differ: \(stamps)"
+            }
             // With `ackedBy: 1`, an owner that is cut off loses its last writes, but the journal must remove the older values.
             for (holder, stamp) in zip(holders, stamps) where scenario.sessions == 0 {
                 // The journal replaces a lost write by a removal just below it.
@@ -88,11 +90,11 @@ extension SimulatedReplicas {
                 // as the miss that every other holder returns.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
                 if mayBeUndelivered, holders.allSatisfy({ held($0, key)?.row == nil }) { continue }
-                problem = "key \(key): peer \(holder) holds \(stamp) in the end, and \(newest[key]) was confirmed"
+                problem = "key \(key): peer \(holder) holds \(stamp) at the end, but \(newest[key]) was acknowledged"
             }
             // Clocks of two sides differ: the highest stamp wins.
             guard !scenario.splits, let owner = holders.first, let row = held(owner, key)?.row, row < confirmed[key] else { continue }
-            problem = "key \(key): version \(row) is held at the end, \(confirmed[key]) was written"
+            problem = "key \(key): version \(row) is stored at the end, but \(confirmed[key]) was written"
         }
     }
 }

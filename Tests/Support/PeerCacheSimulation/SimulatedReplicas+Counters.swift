@@ -94,7 +94,8 @@ extension SimulatedReplicas {
             guard let owner = holders(of: key, by: peers[any].placement).first.flatMap(index(of:)) else { continue }
             let row = held(owner, key)?.row ?? 0
             if !(count.sure...count.sure + count.unsure ~= row) {
-                problem = "counter \(key) is \(row) in the end, after \(count.sure) increments and \(count.unsure) that are unknown"
+                problem =
+                    "counter \(key) is \(row) at the end, after \(count.sure) acknowledged and \(count.unsure) indeterminate increments"
             }
         }
     }

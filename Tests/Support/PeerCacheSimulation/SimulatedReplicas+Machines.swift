@@ -125,7 +125,7 @@ extension SimulatedReplicas {
         case .pull(let pull, _, _):
             guard let page = exchange(index).apply(bytes, asked: pull, modes: peers[index].machine.pageModes(of: id)) else { return .none }
             figures.pages += 1
-            if page.refused > 0 { problem = "a page with \(page)" }
+            if page.refused > 0 { problem = "a transfer batch had rejected entries: \(page)" }
             fetchDeferred(page, at: index, from: other)
             trace(index, "has from \(other) the slots of", of: SlotSet(pull.slots.prefix(page.slots)))
             return .pulled(slots: page.slots, next: page.next, bytes: page.bytes)

@@ -59,11 +59,11 @@ extension SimulatedReplicas {
     /// Checks that a miss at an owner that has the complete slot does not reveal a lost write.
     mutating func misses(_ index: Int, _ key: Int) {
         if scenario.ackedBy > 1, !isBeingWritten[key], rows[key].exists, rows[key].version == confirmed[key], promised[key] > .zero {
-            problem = "key \(key): its owner \(index) misses what two holders have confirmed, at \(now / 1_000_000) ms"
+            problem = "key \(key): its owner \(index) lacks a write that two replicas acknowledged, at \(now / 1_000_000) ms"
         }
         guard pause == nil, rows[key].exists, heldWithout[key] > .zero, heldWithout[key] == promised[key], isServing(index, key)
         else { return }
         problem =
-            "key \(key): all had \(promised[key]) while another peer stood still, and its owner \(index) has nothing, at \(now / 1_000_000) ms"
+            "key \(key): all replicas had \(promised[key]) during a peer's pause, but owner \(index) has no entry, at \(now / 1_000_000) ms"
     }
 }

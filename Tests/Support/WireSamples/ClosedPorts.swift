@@ -33,7 +33,7 @@ package enum ClosedPorts {
             let pointer = bytes.assumingMemoryBound(to: sockaddr.self).baseAddress!
             return bind(descriptor, pointer, size) == 0 && getsockname(descriptor, pointer, &size) == 0
         }
-        precondition(isHeld, "no loopback port can be had: error \(errno)")
+        precondition(isHeld, "could not bind a loopback port: errno \(errno)")
         return PeerAddress(host: "127.0.0.1", port: UInt16(bigEndian: address.sin_port))
     }
 }

@@ -121,7 +121,7 @@ enum FuzzTarget: UInt8, CaseIterable {
             return (frames, false)
         }
         let whole = frames { _ in .max }, cut = frames { Int(cuts.isEmpty ? 1 : cuts[$0 % cuts.count]) }
-        require(whole == cut, "cuts matter")
+        require(whole == cut, "the result depends on how the input is split")
         for frame in whole.frames { Self.frame(frame) }
     }
 
@@ -148,7 +148,7 @@ enum FuzzTarget: UInt8, CaseIterable {
             }
         } catch { require(false, "refused: \(error)") }
         require(splitter.pendingBytes == 0 && received.count == sent.count, "\(received.count) of \(sent.count)")
-        require(Set(received) == Set(sent), "other messages")
+        require(Set(received) == Set(sent), "the received messages differ from those sent")
     }
 
     private static func append(_ message: OwnedMessage, to outbound: inout OutboundFrames) {
@@ -208,7 +208,7 @@ enum FuzzTarget: UInt8, CaseIterable {
                 waiters += 1
                 guard let new = table.insert(waiters, sentNanoseconds: now, deadlineNanoseconds: now + Int64(input.byte()))
                 else { continue }
-                require(new != 0 && inUse.updateValue(waiters, forKey: new) == nil, "id twice")
+                require(new != 0 && inUse.updateValue(waiters, forKey: new) == nil, "an ID was reused")
                 ids.append(new)
             case 3, 4, 5: if let taken = table.take(id) { require(inUse.removeValue(forKey: id) == taken, "take") }
             case 6:

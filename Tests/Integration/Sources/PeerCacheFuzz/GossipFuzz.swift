@@ -95,10 +95,10 @@ enum GossipFuzz {
         require(wasLeft || (mine.status != .dead && mine.status != .left && mine.status != .suspect), "own status \(mine.status)")
         var tags: Set<UInt32> = []
         for member in view.members {
-            require(member.record.problem == nil, "a record with a problem")
+            require(member.record.problem == nil, "invalid member record")
             require((member.status == .dead) == (member.cause != nil), "cause")
             require(member.status.isPresent ? member.since == 0 : member.since <= now.hlc, "since")
-            if member.status.isPresent { require(tags.insert(member.record.id.originTag).inserted, "origin tag twice") }
+            if member.status.isPresent { require(tags.insert(member.record.id.originTag).inserted, "duplicate origin tag") }
         }
     }
 }

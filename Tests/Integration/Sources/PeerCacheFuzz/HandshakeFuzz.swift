@@ -51,7 +51,7 @@ enum HandshakeFuzz {
                 if let (proof, result) = try? dialer.handle(answer: bytes) {
                     finish = proof
                     dialerResult = result
-                    require(side.isInsecure || !(isHelloChanged || isAnswerChanged), "the dialer believes a changed handshake")
+                    require(side.isInsecure || !(isHelloChanged || isAnswerChanged), "the dialer accepted a corrupted handshake")
                 }
             case 2:
                 let bytes = changed(finish, by: step, &input)
@@ -59,7 +59,7 @@ enum HandshakeFuzz {
                     listenerResult = result
                     require(
                         side.isInsecure || (!isHelloChanged && bytes == finish && !finish.isEmpty),
-                        "the listener believes a changed handshake")
+                        "the listener accepted a corrupted handshake")
                 }
             default: break
             }

@@ -13,7 +13,7 @@ enum RespFuzz {
         var input = input
         let cuts = input.bytes(16), stream = input.remaining
         let whole = parse(stream) { _ in .max }, cut = parse(stream) { Int(cuts.isEmpty ? 1 : cuts[$0 % cuts.count]) }
-        require(whole == cut, "cuts matter")
+        require(whole == cut, "the result depends on how the input is split")
     }
 
     private static func parse(_ stream: [UInt8], _ step: (Int) -> Int) -> [[UInt8]] {

@@ -64,7 +64,7 @@ struct SlotsFuzz {
                 if isMissed { handle(ReplicaMachine.Input.missed(slots, reportedBy: Self.peers[1])) }
                 var effects: [ReplicaMachine.Effect] = []
                 let answer = replica.answer(to: slots, of: Self.peers[1], isEmpty: { $0.index.isMultiple(of: 2) }, into: &effects)
-                require(max(answer.complete.count, answer.partial.count) <= slots.count, "more than was asked for")
+                require(max(answer.complete.count, answer.partial.count) <= slots.count, "more slots were reported than requested")
             }
         case 8:
             let buckets = Self.slots.flatMap { BucketIndex.all(of: $0) }.compactMap { other.store.summary(of: $0, now: mine.now) }
@@ -76,7 +76,7 @@ struct SlotsFuzz {
         case 9:
             let read = changed(PageWriter.pull(drawPull(&random)), &random) { try? PageReader.pull($0) }
             if let read, let page = mine.store.page(read, now: mine.now, name: { _ in Contents.name }) {
-                require(page.withUnsafeBytes { try? PageReader.page($0) { _, _ in } } != nil, "a page that cannot be read")
+                require(page.withUnsafeBytes { try? PageReader.page($0) { _, _ in } } != nil, "a transfer batch could not be decoded")
             }
         case 10 where changes < 3:
             changes += 1
@@ -85,7 +85,7 @@ struct SlotsFuzz {
         }
         mine.check()
         require(voter.silentCount <= Slot.count && replica.dirtyCount <= Self.peers.count * Slot.count, "counts")
-        require(replicaCalls.count + voterCalls.count < 4_096, "\(replicaCalls.count) and \(voterCalls.count) calls wait")
+        require(replicaCalls.count + voterCalls.count < 4_096, "\(replicaCalls.count) and \(voterCalls.count) calls are pending")
     }
 
     private mutating func place(_ number: Int) throws {
@@ -111,7 +111,7 @@ struct SlotsFuzz {
         var effects: [VoterMachine.Effect] = []
         voter.handle(input, now: now, into: &effects)
         for case .call(let id, let question, _) in effects { voterCalls.append((id, question)) }
-        require(voter.voting.intersection(voter.mine) == voter.voting, "votes on slots of others")
+        require(voter.voting.intersection(voter.mine) == voter.voting, "the peer votes on slots that are not assigned to it")
     }
 
     // MARK: Responses from other peers
@@ -187,10 +187,11 @@ struct SlotsFuzz {
         let placement = voter.placement.digest
         let read = changed(PageWriter.seal(seal, scheme), &random) { try? PageReader.seal($0, placement: placement) }
         guard let read, let answer = voter.answer(read.0) else { return }
-        require(answer.voting.intersection(read.0.slots) == answer.voting, "an answer of other slots")
+        require(answer.voting.intersection(read.0.slots) == answer.voting, "the seal response covers slots that were not requested")
         let bytes = PageWriter.sealAnswer(answer, floors: [])
         let again = bytes.withUnsafeBytes { try? PageReader.sealAnswer($0) { _, _ in } }
-        require(again?.voting == answer.voting && again?.lists.count == answer.lists.count, "an answer that others cannot read")
+        require(
+            again?.voting == answer.voting && again?.lists.count == answer.lists.count, "the seal response does not survive a round trip")
     }
 
     private func page(
@@ -310,7 +311,9 @@ struct SlotsFuzz {
         func check() {
             require(store.memory.counted <= storeBytes, "\(store.memory.counted) bytes are held")
             for slot in slots {
-                for bucket in BucketIndex.all(of: slot) { require(Self.accepts(store.floor(of: bucket)), "a floor from the future") }
+                for bucket in BucketIndex.all(of: slot) {
+                    require(Self.accepts(store.floor(of: bucket)), "an eviction watermark is in the future")
+                }
             }
         }
     }

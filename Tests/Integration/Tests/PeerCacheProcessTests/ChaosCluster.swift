@@ -57,7 +57,7 @@ final class ChaosCluster: Sendable {
         let all = members.withLock { $0 }
         var states: [[String]] = []
         do {
-            try await eventually("all \(all.count) vote", seconds: 45) {
+            try await eventually("all \(all.count) members are voting", seconds: 45) {
                 states = []
                 for member in all { states.append(await member.ask("state") ?? []) }
                 return states.allSatisfy { $0.prefix(3) == ["ok", "\(all.count)", "0"] }
@@ -127,7 +127,7 @@ final class ChaosCluster: Sendable {
         defer { stopped.signal(SIGCONT) }
         count("stops", seat)
         try await Task.sleep(for: .milliseconds(Int.random(in: 200...3_000, using: &random)))
-        count("goes on", seat)
+        count("resumes", seat)
     }
 
     private func disturbOne(_ random: inout SeededRandom) {

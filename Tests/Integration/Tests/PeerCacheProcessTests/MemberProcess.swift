@@ -179,7 +179,7 @@ func eventually(_ what: String, seconds: Int = 30, _ condition: () async throws 
         if try await condition() { return }
         try await Task.sleep(for: .milliseconds(10))
     }
-    throw NotInTime(description: "\(what): not within \(seconds) s")
+    throw NotInTime(description: "Timed out after \(seconds) s waiting until: \(what)")
 }
 
 /// Starts a cluster of processes, waits until they all know each other, and runs `body`. The processes are killed before this returns.
@@ -188,9 +188,9 @@ func withMembers(_ count: Int, _ body: ([MemberProcess]) async throws -> Void) a
     defer { for member in members { member.end() } }
     for number in 0..<count {
         members.append(try MemberProcess("m\(number)", seeds: members.first.map { [$0.address] } ?? []))
-        if number == 0 { try await eventually("the first listens") { !members[0].address.isEmpty } }
+        if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
     }
-    try await expectOneView(members, "all know each other")
+    try await expectOneView(members, "all members know each other")
     try await body(members)
 }
 

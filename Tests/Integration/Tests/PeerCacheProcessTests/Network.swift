@@ -7,8 +7,8 @@ final class Network {
     /// The reason why this machine cannot create a network, or nil if it can.
     static var obstacle: String? {
         if getuid() != 0 { return "not root" }
-        if !run("ip", "netns", "list") { return "no program ip" }
-        if !run("nft", "list", "ruleset") { return "no program nft" }
+        if !run("ip", "netns", "list") { return "ip is not available" }
+        if !run("nft", "list", "ruleset") { return "nft is not available" }
         let name = "pcx\(getpid())"
         defer { run("ip", "netns", "del", name) }
         return run("ip", "netns", "add", name) ? nil : "network namespaces are not permitted"

@@ -19,7 +19,7 @@ struct NetworkTests {
                     "h\(host)", at: "\(network.address(host)):7600", seeds: host == 0 ? [] : ["\(network.address(0)):7600"],
                     advertised: areAsked ? 0 : nil, namespace: network.namespace(host)))
         }
-        try await expectOneView(members, "all know each other")
+        try await expectOneView(members, "all members know each other")
         try await body(network, members)
     }
 
@@ -33,13 +33,13 @@ struct NetworkTests {
         try await withHosts { network, members in
             let begin = secondsNow
             try network.setLink(4, up: false)
-            try await expectOneView(Array(members[..<4]), "the others agree that it is gone", seconds: 60)
+            try await expectOneView(Array(members[..<4]), "the other members declare the host dead", seconds: 60)
             let times = members[..<4].compactMap { $0.time(of: "dead", members[4].id, after: begin) }.map { $0 - begin }.sorted()
-            print("a host vanished: known after \(times.map { String(format: "%.1f s", $0) })")
+            print("host disconnected: detected after \(times.map { String(format: "%.1f s", $0) })")
             try network.setLink(4, up: true)
             let back = secondsNow
-            try await expectOneView(members, "all know each other again", seconds: 90)
-            print("a host came back: one view after \(String(format: "%.1f s", secondsNow - back))")
+            try await expectOneView(members, "all members know each other again", seconds: 90)
+            print("host reconnected: views converged after \(String(format: "%.1f s", secondsNow - back))")
         }
     }
 
@@ -53,7 +53,7 @@ struct NetworkTests {
             try await Task.sleep(for: .seconds(25))
             #expect(deaths(members, after: begin).isEmpty)
             network.heal()
-            try await expectOneView(members, "one view")
+            try await expectOneView(members, "the views converge")
         }
     }
 
@@ -71,7 +71,7 @@ struct NetworkTests {
                     return await group.reduce(into: []) { $0.insert($1) }
                 }
             }
-            try await eventually("the first value is everywhere", seconds: 60) { await write("v1") }
+            try await eventually("the first value is written to all keys", seconds: 60) { await write("v1") }
             try network.cut(from: 1, to: 2)
             // During this time, a write may block while it waits for its replica.
             try await Task.sleep(for: .seconds(10))
@@ -94,13 +94,13 @@ struct NetworkTests {
     @Test func partitionedClusterMergesAfterHealing() async throws {
         try await withHosts { network, members in
             try network.split(first: 2)
-            try await expectOneView(Array(members[..<2]), "the smaller side is alone", seconds: 60)
-            try await expectOneView(Array(members[2...]), "the larger side is alone", seconds: 60)
+            try await expectOneView(Array(members[..<2]), "the minority forms its own cluster", seconds: 60)
+            try await expectOneView(Array(members[2...]), "the majority forms its own cluster", seconds: 60)
             try await Task.sleep(for: .seconds(5))
             network.heal()
             let begin = secondsNow
-            try await expectOneView(members, "one view after the division", seconds: 90)
-            print("a division healed: one view after \(String(format: "%.1f s", secondsNow - begin))")
+            try await expectOneView(members, "the views converge after the partition", seconds: 90)
+            print("partition healed: views converged after \(String(format: "%.1f s", secondsNow - begin))")
         }
     }
 }

@@ -59,18 +59,18 @@ import Testing
                 defer { group.cancelAll() }
                 group.addTask { try await observer.run() }
                 group.addTask { for await event in events { if case .dead(let id, _) = event { dead.ids.withLock { _ = $0.insert(id) } } } }
-                try await eventually("it knows all", seconds: 30) { observer.snapshot().memberCount == 5 }
+                try await eventually("the observer knows all members", seconds: 30) { observer.snapshot().memberCount == 5 }
                 var alive = members
                 for victim in members.prefix(3) {
                     let begin = secondsNow
                     victim.signal(SIGKILL)
                     alive.removeAll { $0 === victim }
-                    try await eventually("it hears of the death", seconds: 30) { dead.ids.withLock { $0.contains(victim.id) } }
+                    try await eventually("the observer detects the kill", seconds: 30) { dead.ids.withLock { $0.contains(victim.id) } }
                     print("kill -9 of \(victim.name), as an observer sees it: \(milliseconds(secondsNow - begin))")
                 }
                 #expect(dead.ids.withLock { $0 } == Set(members.prefix(3).map(\.id)))
-                try await eventually("it counts the others", seconds: 30) { observer.snapshot().memberCount == 2 }
-                try await expectOneView(alive, "nobody took it for a member")
+                try await eventually("the observer counts the survivors", seconds: 30) { observer.snapshot().memberCount == 2 }
+                try await expectOneView(alive, "no view includes the observer")
             }
         }
     }
@@ -83,8 +83,8 @@ import Testing
             try await Task.sleep(for: .seconds(8))
             stopped.signal(SIGCONT)
             let begin = secondsNow
-            try await expectOneView(members, "one view again")
-            print("SIGSTOP for 8 s: one view \(milliseconds(secondsNow - begin)) after it went on")
+            try await expectOneView(members, "the views converge again")
+            print("SIGSTOP for 8 s: views converged \(milliseconds(secondsNow - begin)) after SIGCONT")
             for line in members.flatMap(\.all) where line.kind == "dead" {
                 #expect(line.peer == stopped.id && line.detail != "crashed")
             }
@@ -99,8 +99,8 @@ import Testing
             let begin = secondsNow
             members[2] = try MemberProcess("again", at: port, seeds: [members[0].address])
             defer { members[2].end() }
-            try await expectOneView(members, "the new process is known, the old one gone")
-            print("restart at the same port: one view after \(milliseconds(secondsNow - begin))")
+            try await expectOneView(members, "the new process replaces the old one")
+            print("restart on the same port: views converged after \(milliseconds(secondsNow - begin))")
             #expect(members[2].id != old && members[2].address == port)
         }
     }

@@ -41,10 +41,10 @@ struct RecordedHistoryTests {
             // Only one process is killed at a time, so no acknowledged write may be lost.
             for key in recorder.lost {
                 let lines = ["\(key), PEERCACHE_SEED=\(seed)", recorder.story(of: key)] + cluster.faults + cluster.deaths
-                Issue.record("a completed write is lost: \(lines.joined(separator: "\n"))")
+                Issue.record("an acknowledged write was lost: \(lines.joined(separator: "\n"))")
             }
             for (key, history) in recorder.all.sorted(by: { $0.key < $1.key }) {
-                #expect(history.isLinearizable, "\(key): no order explains \(history.events); PEERCACHE_SEED=\(seed)")
+                #expect(history.isLinearizable, "\(key): not linearizable: \(history.events); PEERCACHE_SEED=\(seed)")
             }
         }
     }
@@ -55,7 +55,7 @@ struct RecordedHistoryTests {
         // Kill the members after a deadline, so that an operation that never completes cannot hang the test.
         let bound = Task {
             try await Task.sleep(for: .seconds(180 + seconds))
-            Issue.record("not over in time, PEERCACHE_SEED=\(seed)")
+            Issue.record("the test timed out, PEERCACHE_SEED=\(seed)")
             cluster.end()
         }
         defer { bound.cancel() }

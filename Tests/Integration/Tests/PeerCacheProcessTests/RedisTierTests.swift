@@ -31,11 +31,13 @@ import Testing
                 configuration.tier = .redis(server.url)
                 let peer = try CachePeer(configuration: configuration)
                 group.addTask { try await peer.run() }
-                try await eventually("it listens") { peer.address != nil }
+                try await eventually("the peer is listening") { peer.address != nil }
                 peers.append(peer)
             }
             let started = peers
-            try await eventually("all agree") { started.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady } }
+            try await eventually("all peers have joined and are ready") {
+                started.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
+            }
             let caches = peers.map { peer in
                 peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
             }
@@ -70,7 +72,7 @@ import Testing
                 try await pass(.seconds(2), "two seconds after")
                 let hits = caches.map { $0.core.counters.value(.tierHits) }
                 try await pass(.seconds(2), "later")
-                #expect(zip(caches, hits).contains { $0.core.counters.value(.tierHits) > $1 }, "nothing comes from the tier any more")
+                #expect(zip(caches, hits).contains { $0.core.counters.value(.tierHits) > $1 }, "there are no tier hits after recovery")
             } catch {
                 source.stop()
                 throw error
@@ -145,7 +147,7 @@ import Testing
                 }
             }
             // The watermark key may have been evicted during the last writes.
-            try await eventually("the floor is there") { try await server.ask("EXISTS", floor) == .integer(1) }
+            try await eventually("the watermark key exists") { try await server.ask("EXISTS", floor) == .integer(1) }
         }
         try await withCache { cache in
             var found = 0
@@ -160,7 +162,7 @@ import Testing
         let first = try await RedisServerProcess(), second = try await RedisServerProcess(), source = VersionedSource(keys: 1)
         func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
             #expect(try await replica.ask("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
-            try await eventually("it has the data") {
+            try await eventually("the replica is in sync") {
                 guard case .bytes(let info) = try await replica.ask("INFO", "replication") else { return false }
                 return String(decoding: info, as: UTF8.self).contains("master_link_status:up")
             }
@@ -212,7 +214,7 @@ import Testing
         let problem = await #expect(throws: RedisTierStore.Problem.self) { try await store.connect() }
         #expect(problem?.description.lowercased().contains("cluster") == true)
         #expect(try await server.ask("CLUSTER", "ADDSLOTSRANGE", "0", "16383") == .status("OK"))
-        try await eventually("it serves") {
+        try await eventually("the cluster state is ok") {
             guard case .bytes(let info) = try await server.ask("CLUSTER", "INFO") else { return false }
             return String(decoding: info, as: UTF8.self).contains("cluster_state:ok")
         }
@@ -228,9 +230,9 @@ import Testing
             for _ in 0..<3 {
                 let seeds = nodes.first?.peers.map { ["--peers", $0] } ?? []
                 nodes.append(try NodeProcess(["--tier", server.url] + seeds))
-                try await eventually("it listens") { nodes.last?.peers != nil && nodes.last?.redis != nil }
+                try await eventually("the peer is listening") { nodes.last?.peers != nil && nodes.last?.redis != nil }
             }
-            try await eventually("all are ready") { nodes.allSatisfy(\.isReady) }
+            try await eventually("all nodes are ready") { nodes.allSatisfy(\.isReady) }
             let connection = try await nodes[1].connect()
             defer { connection.close() }
             try await body(connection)

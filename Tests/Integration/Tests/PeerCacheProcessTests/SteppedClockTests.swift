@@ -22,7 +22,7 @@ import Testing
         defer { for member in members { member.end() } }
         for (number, clock) in clocks.enumerated() {
             members.append(try MemberProcess("m\(number)", seeds: members.first.map { [$0.address] } ?? [], advertised: 0, clock: clock))
-            if number == 0 { try await eventually("the first listens") { !members[0].address.isEmpty } }
+            if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
         }
         try await eventually("three peers with different clocks are one cluster") {
             // The absence of further words means that the member is ready.
@@ -51,9 +51,9 @@ import Testing
     @Test func entriesAgeWhileTheMachineIsSuspended() async throws {
         let clock = try ShiftedClock(), member = try MemberProcess("m", advertised: 0, clock: clock)
         defer { member.end() }
-        try await eventually("it listens") { !member.address.isEmpty }
+        try await eventually("the peer is listening") { !member.address.isEmpty }
         var number = 0
-        try await eventually("a write is seen before it is over") {
+        try await eventually("a value expires early after a suspension") {
             number += 1
             let written = ContinuousClock.now
             #expect(await member.ask("set short-\(number) v") == ["ok"])

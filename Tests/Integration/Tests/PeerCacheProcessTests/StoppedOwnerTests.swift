@@ -10,9 +10,9 @@ import Testing
         defer { for member in members { member.end() } }
         for number in 0..<3 {
             members.append(try MemberProcess("s\(number)", seeds: members.first.map { [$0.address] } ?? [], advertised: 0))
-            if number == 0 { try await eventually("the first listens") { !members[0].address.isEmpty } }
+            if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
         }
-        try await expectOneView(members, "all know each other")
+        try await expectOneView(members, "all members know each other")
         try await body(members)
     }
 
@@ -34,29 +34,33 @@ import Testing
 
     @Test func onlyTheFirstReadsWaitForAStoppedOwner() async throws {
         try await withCaches { members in
-            for member in members { try await eventually("it is ready", seconds: 60) { await member.ask("state") == ["ok", "3", "0"] } }
-            try await eventually("all keys have copies") { await write("v", at: members[0]).count == keys.count }
+            for member in members {
+                try await eventually("the member is ready", seconds: 60) { await member.ask("state") == ["ok", "3", "0"] }
+            }
+            try await eventually("all keys are replicated") { await write("v", at: members[0]).count == keys.count }
             members[0].signal(SIGSTOP)
             #expect(await read(at: members[1]) == ["v"])
             let began = ContinuousClock.now
             for _ in 0..<3 { #expect(await read(at: members[1]) == ["v"]) }
             print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - began)")
             // If each read waited 2.5 s for the owner, the owner would have been declared dead by now, which takes 5 s.
-            #expect(members[1].others.count == 2, "the stopped one is still a member")
+            #expect(members[1].others.count == 2, "the stopped owner is still a member")
         }
     }
 
     /// When the owner resumes, its sockets contain writes that the callers have since abandoned or retried elsewhere.
     @Test func resumedOwnerDoesNotOverwriteNewerWrites() async throws {
         try await withCaches { members in
-            try await eventually("the first value is everywhere") { await write("v1", at: members[1]).count == keys.count }
+            try await eventually("the first value is written to all keys") { await write("v1", at: members[1]).count == keys.count }
             members[0].signal(SIGSTOP)
             let unanswered = Set(keys).subtracting(await write("v2", at: members[1]))
-            try await eventually("the others hold it for dead") { members[1].others.count == 1 && members[2].others.count == 1 }
-            try await eventually("the last value is everywhere") { await write("v3", at: members[2]).count == keys.count }
+            try await eventually("the other members declare the owner dead") {
+                members[1].others.count == 1 && members[2].others.count == 1
+            }
+            try await eventually("the last value is written to all keys") { await write("v3", at: members[2]).count == keys.count }
             members[0].signal(SIGCONT)
-            try await expectOneView(members, "it is back")
-            print("stopped owner: \(unanswered.count) of \(keys.count) writes not confirmed")
+            try await expectOneView(members, "the owner rejoins")
+            print("stopped owner: \(unanswered.count) of \(keys.count) writes not acknowledged")
             // The resumed owner may serve its old values until it learns that it was declared dead.
             for member in members {
                 var seen: Set<String> = []

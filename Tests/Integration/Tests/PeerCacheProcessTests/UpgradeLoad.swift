@@ -94,7 +94,7 @@ final class UpgradeLoad: Sendable {
         let (members, keys) = state.withLock { ($0.members, $0.histories.filter { !$0.value.isRemoved }.keys.sorted()) }
         for key in keys {
             guard let kind = Kind(rawValue: String(key.prefix { $0 != "-" })) else { continue }
-            for member in members where await read(key, kind, at: member) == nil { fault("\(key) is lost, says \(member.name)") }
+            for member in members where await read(key, kind, at: member) == nil { fault("\(key) is missing at \(member.name)") }
         }
     }
 
@@ -156,7 +156,7 @@ final class UpgradeLoad: Sendable {
         }
         count("hits", kind)
         if hit == 0 { return nil }  // The value came from the loader.
-        if hit < oldest { fault("\(member.name) has \(hit) for \(key), and \(oldest) was complete") }
+        if hit < oldest { fault("\(member.name) has \(hit) for \(key), but write \(oldest) was acknowledged") }
         return hit
     }
 

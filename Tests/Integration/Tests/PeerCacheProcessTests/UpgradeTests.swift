@@ -91,7 +91,7 @@ struct UpgradeTests {
                 .null, .integer(-1),
             ])
         guard case .integer(1...1000) = read.last else {
-            Issue.record("it ends in \(String(describing: read.last))")
+            Issue.record("unexpected TTL: \(String(describing: read.last))")
             return
         }
     }

@@ -53,7 +53,9 @@ final class VersionedSource: Sendable {
                 let version = value.flatMap { Int($0.prefix { $0 != " " }) } ?? -1
                 state.withLock { state in
                     state.figures.reads.append(took)
-                    if version < oldest { state.mistakes.append("key \(key): version \(version) was read, \(oldest) was confirmed before") }
+                    if version < oldest {
+                        state.mistakes.append("key \(key): version \(version) was read after \(oldest) was acknowledged")
+                    }
                 }
             } catch { state.withLock { $0.mistakes.append("get: \(error)") } }
         }
