@@ -79,8 +79,10 @@ extension SimulatedCluster {
             }
             checkBelief(member, at: peer)
         }
-        if let mine = view.member(peer.id) {
-            if mine.status == .dead || mine.status == .suspect { violate("peer \(peer.number) considers itself \(mine.status)") }
+        if let ownMember = view.member(peer.id) {
+            if ownMember.status == .dead || ownMember.status == .suspect {
+                violate("peer \(peer.number) considers itself \(ownMember.status)")
+            }
         } else {
             violate("peer \(peer.number) is not in its own table")
         }

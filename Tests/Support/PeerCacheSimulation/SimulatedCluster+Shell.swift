@@ -11,12 +11,12 @@ extension SimulatedCluster {
         let now = Instant(nanoseconds: time, hlc: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
         counts.inputs += 1
         noteSpin(of: peer)
-        var wanted: [GossipMachine.Effect] = []
-        swap(&wanted, &effects)
-        peer.machine.handle(input, now: now, into: &wanted)
-        for effect in wanted { perform(effect, by: peer) }
-        wanted.removeAll(keepingCapacity: true)
-        swap(&wanted, &effects)
+        var newEffects: [GossipMachine.Effect] = []
+        swap(&newEffects, &effects)
+        peer.machine.handle(input, now: now, into: &newEffects)
+        for effect in newEffects { perform(effect, by: peer) }
+        newEffects.removeAll(keepingCapacity: true)
+        swap(&newEffects, &effects)
         peer.deadline = peer.machine.nextDeadline?.nanoseconds
         setTimer(of: peer)
         checkTable(of: peer)
@@ -192,9 +192,9 @@ extension SimulatedCluster {
     private func answer(to dialer: SimulatedPeer, by peer: SimulatedPeer) -> HandshakeAnswer {
         if dialer.isStranger != peer.isStranger { return .foreign(.cluster) }
         if dialer === peer { return .foreign(.isSelf) }
-        let theirs = HybridLogicalClock.milliseconds(of: dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)))
-        let mine = HybridLogicalClock.milliseconds(of: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
-        if max(theirs, mine) - min(theirs, mine) > 10_000 { return .foreign(.clock) }
+        let remoteTime = HybridLogicalClock.milliseconds(of: dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)))
+        let localTime = HybridLogicalClock.milliseconds(of: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
+        if max(remoteTime, localTime) - min(remoteTime, localTime) > 10_000 { return .foreign(.clock) }
         return .accepted(peer.machine.me)
     }
 

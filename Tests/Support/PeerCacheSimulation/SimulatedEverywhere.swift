@@ -174,8 +174,9 @@ package struct SimulatedEverywhere {
     /// Merges a received table. Like the library, it ignores the death of a reachable member, because a peer that was partitioned considers
     /// all others dead.
     private mutating func merge(_ table: [PeerID: Int], _ to: Int) {
-        let news = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false) }
-        peers[to].table.merge(news) { max($0, $1) }
+        let accepted = table.filter { id, state in state % 2 == 0 || id == peers[to].id || !(index(of: id).map { reaches(to, $0) } ?? false)
+        }
+        peers[to].table.merge(accepted) { max($0, $1) }
     }
 
     private mutating func follow(_ index: Int) {
@@ -224,9 +225,9 @@ package struct SimulatedEverywhere {
         let number = reloads.last?.number ?? 0, end = now + 700 * Self.millisecond
         while now < end, lastLoad != (one, number) { run(until: now + Self.millisecond) }
         run(until: now + random.duration(0...4) * Self.millisecond)
-        let told = peers.filter { $0.isAlive && !$0.isOld && $0.machine.held == peers[one].machine.held }.count
+        let updatedCount = peers.filter { $0.isAlive && !$0.isOld && $0.machine.held == peers[one].machine.held }.count
         let others = peers.filter { $0.isAlive && !$0.isOld }.count
-        if told > 1, told < others { halves += 1 }
+        if updatedCount > 1, updatedCount < others { halves += 1 }
         peers[one].isAlive = false
         reloads.removeAll { $0.peer == one }
         kills += 1
@@ -234,9 +235,9 @@ package struct SimulatedEverywhere {
             Set(peers.filter { $0.isAlive && !$0.isOld && !$0.isCut && !$0.isApart && $0.machine.held > .zero }.map(\.machine.held)).count
                 < 2
         }
-        let late = now + 8_000 * Self.millisecond
+        let deadline = now + 8_000 * Self.millisecond
         while problem == nil, !areEqual() {
-            guard now < late else { return fail("instances did not converge after a kill") }
+            guard now < deadline else { return fail("instances did not converge after a kill") }
             run(until: now + 10 * Self.millisecond)
         }
     }

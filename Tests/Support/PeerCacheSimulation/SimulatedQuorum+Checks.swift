@@ -4,17 +4,19 @@ internal import PeerCacheProtocol
 extension SimulatedQuorum {
     mutating func checkEnd() {
         checkHistories()
-        let silent = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.silentCount }
-        if silent == 0 || problem != nil { return }
+        let nonVoting = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.silentCount }
+        if nonVoting == 0 || problem != nil { return }
         figures.silent += 1
         // Smaller voter lists tolerate fewer crashes.
-        let bearable = tables.map { table in
+        let toleratedCrashes = tables.map { table in
             let n = min(scenario.scheme.copies, table.members.count)
             return n - scenario.scheme.sealQuorum(of: n)
         }
         // A slot may also stay unavailable because a peer that has never voted cannot vouch for a voter list.
-        let everybodyVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
-        if crashed <= bearable.min() ?? 0, everybodyVoted, scenario.mutant == nil { problem = "\(silent) slots are still not voting" }
+        let allHaveVoted = peers.allSatisfy { !$0.isAlive || $0.hasVoted }
+        if crashed <= toleratedCrashes.min() ?? 0, allHaveVoted, scenario.mutant == nil {
+            problem = "\(nonVoting) slots are still not voting"
+        }
     }
 
     /// Checks that the history of each key is linearizable.

@@ -20,13 +20,13 @@ extension SimulatedQuorum {
     }
 
     mutating func unheard(_ from: Int, _ to: Int, _ message: Message) {
-        let (asker, id): (Int, VoterMachine.CallID)
+        let (requester, id): (Int, VoterMachine.CallID)
         switch message {
-        case .sealed(let call, _), .page(let call, _, _): (asker, id) = (to, call)
-        case .seal(let call, _), .pull(let call, _): (asker, id) = (from, call)
+        case .sealed(let call, _), .page(let call, _, _): (requester, id) = (to, call)
+        case .seal(let call, _), .pull(let call, _): (requester, id) = (from, call)
         default: return
         }
-        if isScripted { noAnswer(asker, id) } else { schedule(.noAnswer(asker, id), at: now + 20_000_000) }
+        if isScripted { noAnswer(requester, id) } else { schedule(.noAnswer(requester, id), at: now + 20_000_000) }
     }
 
     mutating func noAnswer(_ index: Int, _ id: VoterMachine.CallID) { if peers[index].isAlive { step(index, .answered(id, .none)) } }

@@ -95,14 +95,14 @@ extension SimulatedQuorum {
         operations[id].placement = placement.digest
         operations[id].voters = list.compactMap { id in peers.firstIndex { $0.id == id } }
         operations[id].values = [:]
-        var mayMint = operations[id].stamp
-        if scenario.mutant == .restampOnRefusal { mayMint = nil }
+        var existingStamp = operations[id].stamp
+        if scenario.mutant == .restampOnRefusal { existingStamp = nil }
         switch operations[id].work {
         case .read, .load: operations[id].progress = .reading(QuorumRead(scenario.scheme, voters: list.count))
         case .write:
-            if scenario.mutant == .onePhaseStamp, mayMint == nil { mayMint = mint(caller, above: guardStamp(caller, key)) }
-            operations[id].stamp = mayMint
-            operations[id].progress = .writing(QuorumWrite(scenario.scheme, voters: list.count, stamp: mayMint))
+            if scenario.mutant == .onePhaseStamp, existingStamp == nil { existingStamp = mint(caller, above: guardStamp(caller, key)) }
+            operations[id].stamp = existingStamp
+            operations[id].progress = .writing(QuorumWrite(scenario.scheme, voters: list.count, stamp: existingStamp))
         }
         schedule(.timeOut(id, attempt: operations[id].attempt, isLast: false), at: now + 8_000_000)
         advance(id)

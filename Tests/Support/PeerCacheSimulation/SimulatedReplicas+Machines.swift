@@ -72,32 +72,32 @@ extension SimulatedReplicas {
         }
     }
 
-    mutating func answer(_ index: Int, _ asker: Int, _ bytes: [UInt8], _ question: Question) -> Response {
-        let askerID = peers[asker].id, store = peers[index].store
+    mutating func answer(_ index: Int, _ requester: Int, _ bytes: [UInt8], _ question: Question) -> Response {
+        let requesterID = peers[requester].id, store = peers[index].store
         switch question {
         case .report(_, let digest), .missed(_, let digest):
             guard peers[index].placement.digest == digest, let claim = bytes.withUnsafeBytes({ try? PageReader.claim($0) }) else {
                 return .disagrees
             }
-            if claim.isMissed { step(index, .missed(claim.slots, reportedBy: askerID)) }
+            if claim.isMissed { step(index, .missed(claim.slots, reportedBy: requesterID)) }
             var effects: [ReplicaMachine.Effect] = []
-            let answer = peers[index].machine.answer(to: claim.slots, of: askerID, isEmpty: store.isBlank, into: &effects)
+            let answer = peers[index].machine.answer(to: claim.slots, of: requesterID, isEmpty: store.isBlank, into: &effects)
             carryOut(effects, index)
             for key in 0..<(trace == nil ? 0 : scenario.keys) {
                 if let copy = answer.report?[slot(key)] {
-                    trace?("\(now / 1_000_000) peer \(index) reports \(copy) to \(asker) of key \(key).")
+                    trace?("\(now / 1_000_000) peer \(index) reports \(copy) to \(requester) of key \(key).")
                 }
             }
             return .report(exchange(index).encode(answer), tagRemovals: store.tagLog.records(since: 0))
         case .pull(let pull, let since, let digest):
-            guard let part = peers[index].machine.sendablePart(of: pull, to: askerID, placement: digest) else { return .disagrees }
+            guard let part = peers[index].machine.sendablePart(of: pull, to: requesterID, placement: digest) else { return .disagrees }
             return part.slots.isEmpty
                 ? .notHeld : exchange(index).page(part, withExpired: true, since: since).map { .bytes($0) } ?? .notHeld
         case .repair(let bucket): return exchange(index).page(PullRequest(only: bucket), withExpired: false).map { .bytes($0) } ?? .notHeld
         case .compare:
             guard let summaries = bytes.withUnsafeBytes({ try? PageReader.compare($0) }) else { return .notHeld }
             return .bytes(
-                PageWriter.differences(exchange(index).differences(from: summaries, of: askerID, isComparable: isComparable(index))))
+                PageWriter.differences(exchange(index).differences(from: summaries, of: requesterID, isComparable: isComparable(index))))
         }
     }
 

@@ -19,10 +19,10 @@ extension SimulatedReplicas {
 
     /// Starts `count` peers, either individually or in groups that find each other before they find the cluster.
     private mutating func join(_ count: Int) {
-        var left = count
-        while left > 0 {
-            let group = Bool.random(using: &random) ? 1 : Int.random(in: 1...left, using: &random)
-            left -= group
+        var remaining = count
+        while remaining > 0 {
+            let group = Bool.random(using: &random) ? 1 : Int.random(in: 1...remaining, using: &random)
+            remaining -= group
             moving += group
             figures.surges += group
             queue.push(.start(group), at: soon(400))

@@ -79,8 +79,8 @@ struct StreamSender {
         guard sentCount > 0 else { return timer = nil }
         guard timer == nil else { return }
         let timeout = estimate.timeout(backoff: backoff)
-        let isCalm = recoversUntil == nil && !hasProbed && !segments[..<sentCount].contains { $0.isHeld }
-        guard isCalm else { return timer = Timer(at: now + timeout, isProbe: false) }
+        let mayProbe = recoversUntil == nil && !hasProbed && !segments[..<sentCount].contains { $0.isHeld }
+        guard mayProbe else { return timer = Timer(at: now + timeout, isProbe: false) }
         let wait = 2 * estimate.smoothed + (sentCount == 1 ? 200_000_000 : 8_000_000)
         timer = Timer(at: max(now, min(now + wait, segments[0].sentAt + timeout)), isProbe: true)
     }
@@ -118,13 +118,13 @@ struct StreamSender {
     /// Handles a cumulative acknowledgement of all segments below `number`, and selective acknowledgements of those in `held`.
     mutating func acknowledged(below number: Int, held: [Int], _ now: Int64) {
         let wasInFlight = inFlight
-        var latest = (order: 0, isNews: false), advanced = 0, sample: Int64?
+        var latest = (order: 0, hasProgress: false), advanced = 0, sample: Int64?
         while base < number, let first = segments.first, first.isSent {
             if !first.isHeld {
                 latest = (max(latest.order, first.order), true)
                 sample = sample ?? now - first.sentAt
             }
-            latest.isNews = true
+            latest.hasProgress = true
             segments.removeFirst()
             base += 1
             sentCount -= 1
@@ -136,7 +136,7 @@ struct StreamSender {
             latest = (max(latest.order, segments[number - base].order), true)
             sample = sample ?? now - segments[number - base].sentAt
         }
-        guard latest.isNews else { return }
+        guard latest.hasProgress else { return }
         stuckSince = sentCount > 0 ? now : nil
         if let sample { estimate.sample(sample, acknowledged: base, next: base + sentCount) }
         if advanced > 0 {

@@ -26,7 +26,7 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
     /// The other end of the connection, until the output is closed.
     private var remote: InMemoryChannel?
     private var unflushed: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
-    /// What has arrived before the channel became active.
+    /// The inbound events that arrived before the channel became active.
     private var unread = CircularBuffer<Inbound>()
     private var isClosed = false
     private(set) var isActive = false

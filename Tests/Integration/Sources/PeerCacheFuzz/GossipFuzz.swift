@@ -90,9 +90,11 @@ enum GossipFuzz {
         require(view.members.count <= configuration.membersMax + 1, "\(view.members.count) members")
         require(zip(view.members, view.members.dropFirst()).allSatisfy { $0.record.id < $1.record.id }, "order")
         require(view.digest == view.members.reduce(0) { $0 &+ $1.digestPart }, "digest")
-        guard let mine = view.member(me) else { return require(false, "this peer is missing") }
-        require(mine.record == machine.me, "own record")
-        require(wasLeft || (mine.status != .dead && mine.status != .left && mine.status != .suspect), "own status \(mine.status)")
+        guard let ownMember = view.member(me) else { return require(false, "this peer is missing") }
+        require(ownMember.record == machine.me, "own record")
+        require(
+            wasLeft || (ownMember.status != .dead && ownMember.status != .left && ownMember.status != .suspect),
+            "own status \(ownMember.status)")
         var tags: Set<UInt32> = []
         for member in view.members {
             require(member.record.problem == nil, "invalid member record")

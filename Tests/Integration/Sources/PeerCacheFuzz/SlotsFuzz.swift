@@ -40,22 +40,22 @@ struct SlotsFuzz {
     }
 
     static func run(_ input: FuzzInput) {
-        guard var fuzz = try? first.get(), let mine = try? Contents(), let other = try? Contents() else { fatalError("fuzz: set-up") }
+        guard var fuzz = try? first.get(), let local = try? Contents(), let other = try? Contents() else { fatalError("fuzz: set-up") }
         var random = FuzzRandom(input)
-        for slot in slots { mine.store.adopt(slot) }
+        for slot in slots { local.store.adopt(slot) }
         for slot in slots { other.store.adopt(slot) }
         for _ in 0..<random.next() % 16 { other.write(&random) }
-        for _ in 0..<random.next() % 16 { mine.write(&random) }
-        while !random.isEmpty { fuzz.step(&random, mine, other) }
+        for _ in 0..<random.next() % 16 { local.write(&random) }
+        while !random.isEmpty { fuzz.step(&random, local, other) }
     }
 
     // MARK: Steps
 
-    private mutating func step(_ random: inout FuzzRandom, _ mine: Contents, _ other: Contents) {
+    private mutating func step(_ random: inout FuzzRandom, _ local: Contents, _ other: Contents) {
         now = Instant(nanoseconds: now.nanoseconds + Int64(random.next() % 3_000_000_000), hlc: now.hlc &+ (random.next() % 5_000) << 16)
         switch random.next() % 12 {
-        case 0, 1, 2: answerReplica(&random, mine, other)
-        case 3, 4, 5: answerVoter(&random, mine, other)
+        case 0, 1, 2: answerReplica(&random, local, other)
+        case 3, 4, 5: answerVoter(&random, local, other)
         case 6: askSeal(&random)
         case 7:
             let claim = PageWriter.claim(drawSlots(&random), isMissed: random.next() % 4 == 0)
@@ -67,15 +67,15 @@ struct SlotsFuzz {
                 require(max(answer.complete.count, answer.partial.count) <= slots.count, "more slots were reported than requested")
             }
         case 8:
-            let buckets = Self.slots.flatMap { BucketIndex.all(of: $0) }.compactMap { other.store.summary(of: $0, now: mine.now) }
+            let buckets = Self.slots.flatMap { BucketIndex.all(of: $0) }.compactMap { other.store.summary(of: $0, now: local.now) }
             let read = changed(PageWriter.compare(buckets), &random) { try? PageReader.compare($0) }
             if let read {
-                let found = mine.store.differences(from: read, now: mine.now) { replica.isComparable($0, isVoting: true) }
+                let found = local.store.differences(from: read, now: local.now) { replica.isComparable($0, isVoting: true) }
                 require(found.count <= read.count, "more buckets than were compared")
             }
         case 9:
             let read = changed(PageWriter.pull(drawPull(&random)), &random) { try? PageReader.pull($0) }
-            if let read, let page = mine.store.page(read, now: mine.now, name: { _ in Contents.name }) {
+            if let read, let page = local.store.page(read, now: local.now, name: { _ in Contents.name }) {
                 require(page.withUnsafeBytes { try? PageReader.page($0) { _, _ in } } != nil, "a transfer batch could not be decoded")
             }
         case 10 where changes < 3:
@@ -83,7 +83,7 @@ struct SlotsFuzz {
             if (try? place(Int(random.next() % 3))) == nil { fatalError("fuzz: placement") }
         default: tick()
         }
-        mine.check()
+        local.check()
         require(voter.silentCount <= Slot.count && replica.dirtyCount <= Self.peers.count * Slot.count, "counts")
         require(replicaCalls.count + voterCalls.count < 4_096, "\(replicaCalls.count) and \(voterCalls.count) calls are pending")
     }
@@ -116,23 +116,23 @@ struct SlotsFuzz {
 
     // MARK: Responses from other peers
 
-    private mutating func answerReplica(_ random: inout FuzzRandom, _ mine: Contents, _ other: Contents) {
+    private mutating func answerReplica(_ random: inout FuzzRandom, _ local: Contents, _ other: Contents) {
         guard !replicaCalls.isEmpty else { return tick() }
         let (id, question) = replicaCalls.remove(at: Int(random.next() % UInt64(replicaCalls.count)))
         var answer = ReplicaMachine.Answer.none
         switch question {
         case .report(let slots, _), .missed(let slots, _):
             let owned = SlotsSince(since: random.next(), slots: drawSlots(&random))
-            var told = ClaimAnswer(
+            var reply = ClaimAnswer(
                 complete: random.next() % 2 == 0 ? slots : drawSlots(&random), partial: drawSlots(&random), owned: [owned])
             if random.next() % 4 > 0 {
                 let flags = random.next()
                 var copy = SlotCopy(origin: random.next() % 4, term: random.next(), rank: UInt8(truncatingIfNeeded: flags >> 8))
                 (copy.isComplete, copy.isStale, copy.isLastOwner) = (flags & 1 == 0, flags & 2 != 0, flags & 4 != 0)
                 (copy.isEmpty, copy.isServing) = (flags & 8 != 0, flags & 16 == 0)
-                told.report = SlotReport(origin: random.next() % 4, slots: drawSlots(&random)) { _ in copy }
+                reply.report = SlotReport(origin: random.next() % 4, slots: drawSlots(&random)) { _ in copy }
             }
-            let bytes = PageWriter.claimAnswer(told, floors: [(Contents.name, Contents.stamp(&random))])
+            let bytes = PageWriter.claimAnswer(reply, floors: [(Contents.name, Contents.stamp(&random))])
             if let read = changed(bytes, &random, { try? PageReader.claimAnswer($0) { _, _ in } }) { answer = .reported(read) }
             if random.next() % 8 == 0 { answer = .disagrees }
         case .pull(let pull, _, _):
@@ -142,38 +142,38 @@ struct SlotsFuzz {
             ]
             if random.next() % 8 == 0 {
                 answer = .notHeld
-            } else if let result = page(pull, modes[Int(random.next() % 4)], &random, mine, other) {
+            } else if let result = page(pull, modes[Int(random.next() % 4)], &random, local, other) {
                 answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
             }
         case .compare(let buckets):
-            let told = buckets.prefix(Int(random.next() % 600)) + [BucketIndex(hash: random.next())]
-            let read = changed(PageWriter.differences(Array(told)), &random) { try? PageReader.differences($0) }
+            let reply = buckets.prefix(Int(random.next() % 600)) + [BucketIndex(hash: random.next())]
+            let read = changed(PageWriter.differences(Array(reply)), &random) { try? PageReader.differences($0) }
             if let read { answer = .differ(read) }
         case .repair(let bucket):
             let page = other.store.page(drawPull(&random), now: other.now) { _ in Contents.name } ?? []
-            let context = mine.context
-            let result = changed(page, &random) { try? mine.store.repair(bucket, with: $0, context) { _, _, _, _ in } }
+            let context = local.context
+            let result = changed(page, &random) { try? local.store.repair(bucket, with: $0, context) { _, _, _, _ in } }
             if let result { answer = .repaired(bytes: result.bytes) }
         }
         handle(ReplicaMachine.Input.answered(id, answer))
     }
 
-    private mutating func answerVoter(_ random: inout FuzzRandom, _ mine: Contents, _ other: Contents) {
+    private mutating func answerVoter(_ random: inout FuzzRandom, _ local: Contents, _ other: Contents) {
         guard !voterCalls.isEmpty else { return tick() }
         let (id, question) = voterCalls.remove(at: Int(random.next() % UInt64(voterCalls.count)))
         var answer = VoterMachine.Answer.none
         switch question {
         case .seal(let seal):
-            var told = SealAnswer(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
-            (told.founded, told.founding, told.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
+            var reply = SealAnswer(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
+            (reply.founded, reply.founding, reply.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
             let group = SlotsSince(since: random.next(), slots: drawSlots(&random))
-            if random.next() % 2 == 0 { told.forgotten = [group] }
-            told.since = random.next() % 4
-            let bytes = PageWriter.sealAnswer(told, floors: [(Contents.name, Contents.stamp(&random))])
+            if random.next() % 2 == 0 { reply.forgotten = [group] }
+            reply.since = random.next() % 4
+            let bytes = PageWriter.sealAnswer(reply, floors: [(Contents.name, Contents.stamp(&random))])
             if let read = changed(bytes, &random, { try? PageReader.sealAnswer($0) { _, _ in } }) { answer = .sealed(read) }
             if random.next() % 8 == 0 { answer = .disagrees }
         case .pull(let pull):
-            if let result = page(pull, nil, &random, mine, other) {
+            if let result = page(pull, nil, &random, local, other) {
                 answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
             }
         }
@@ -195,18 +195,18 @@ struct SlotsFuzz {
     }
 
     private func page(
-        _ pull: PullRequest, _ mode: PageMode?, _ random: inout FuzzRandom, _ mine: Contents, _ other: Contents
+        _ pull: PullRequest, _ mode: PageMode?, _ random: inout FuzzRandom, _ local: Contents, _ other: Contents
     ) -> PageResult? {
         // Usually send slots that have entries, even if other slots were requested.
         let asked = random.next() % 4 == 0 ? pull : drawPull(&random)
         let page = other.store.page(asked, now: other.now) { _ in Contents.name } ?? []
-        let context = mine.context
+        let context = local.context
         let result = changed(page, &random) { page -> PageResult? in
-            guard let mode else { return try? mine.store.takeIn(page, asked: asked, isDoubtful: true, context) }
+            guard let mode else { return try? local.store.takeIn(page, asked: asked, isDoubtful: true, context) }
             let modes = Dictionary(asked.slots.map { ($0, mode) }) { first, _ in first }
-            return try? mine.store.apply(page: page, asked: asked, modes: modes, isReloadable: { _ in false }, context)
+            return try? local.store.apply(page: page, asked: asked, modes: modes, isReloadable: { _ in false }, context)
         }
-        for floor in result?.floors ?? [] { mine.store.raiseFloor(floor) }
+        for floor in result?.floors ?? [] { local.store.raiseFloor(floor) }
         return result
     }
 

@@ -133,7 +133,7 @@ import Testing
     /// it from eviction.
     @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
-        let text = String(repeating: "x", count: 1000), count = 20_000, floor = "peercache:1:tier:all"
+        let text = String(repeating: "x", count: 1000), count = 20_000, watermarkKey = "peercache:1:tier:all"
         func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
             try await withPeers(1, server, VersionedSource(keys: 1), memory: 64) { peers, _ in
                 try await body(peers[0].cache("all", key: Int.self, value: String.self, options: .init(nearFor: .zero)))
@@ -147,7 +147,7 @@ import Testing
                 }
             }
             // The watermark key may have been evicted during the last writes.
-            try await eventually("the watermark key exists") { try await server.ask("EXISTS", floor) == .integer(1) }
+            try await eventually("the watermark key exists") { try await server.ask("EXISTS", watermarkKey) == .integer(1) }
         }
         try await withCache { cache in
             var found = 0
