@@ -9,8 +9,8 @@ struct Transaction: Sendable {
     /// The number of keys per request when keys are read in advance to run their loaders.
     private static let preloadCount = 64
 
-    /// The database that was selected before `MULTI`.
-    let database: Int
+    /// The state of the session before `MULTI`.
+    let checkpoint: Session.Checkpoint
     var watched: WatchedKeys?
     private(set) var parts: [Work] = []
     private var bytes = 0
@@ -19,7 +19,7 @@ struct Transaction: Sendable {
     /// Whether a command was rejected while it was being queued. If so, `EXEC` discards the transaction.
     var isBroken = false
 
-    init(database: Int) { self.database = database }
+    init(checkpoint: Session.Checkpoint) { self.checkpoint = checkpoint }
 
     /// Queues a command whose size is `bytes`.
     mutating func add(_ work: Work, bytes: Int) throws(CommandError) {
@@ -48,6 +48,7 @@ struct Transaction: Sendable {
         }
     }
 
+    /// Returns the reply to `EXEC`, which is a list unless the transaction failed.
     func run(_ server: RedisServer) async -> Reply {
         let outcome = await runKeyCommands(server)
         guard case .list(let keyReplies) = outcome else { return outcome }

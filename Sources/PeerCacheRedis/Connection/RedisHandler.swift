@@ -29,6 +29,9 @@ final class RedisHandler: ChannelInboundHandler {
     private var queue = ReplyQueue()
     /// The command that is waiting for earlier, conflicting commands to finish.
     private var blocked: (work: Work, access: ReplyQueue.Access)?
+    /// The state to restore if the running transaction fails. It is only set if that transaction has changed the session. No other command
+    /// is in flight or is parsed in the meantime, because the outcome decides which database the next command uses.
+    private var rollback: Session.Checkpoint?
     /// The batches being collected. They start once the available input has been parsed.
     private var batches: [CommandBatch] = []
     /// This connection's share of ``RedisServer/inputBytes``.
@@ -110,7 +113,7 @@ final class RedisHandler: ChannelInboundHandler {
     // MARK: Commands
 
     private var mayBegin: Bool {
-        isWritable && blocked == nil && queue.count < window && queue.waitingBytes < Self.bytesMax && runningBytes < Self.bytesMax
+        isWritable && blocked == nil && rollback == nil && queue.count < window && queue.waitingBytes < Self.bytesMax && runningBytes < Self.bytesMax
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
@@ -187,8 +190,10 @@ final class RedisHandler: ChannelInboundHandler {
             guard queue.mayStart(access) else { return blocked = (work, access) }
             start(access, context, body)
         case .transaction(let transaction):
-            let access = transaction.keys.map { self.access($0, isWrite: true) } ?? .all
+            let changesSession = transaction.checkpoint != session.checkpoint
+            let access = changesSession ? .all : transaction.keys.map { self.access($0, isWrite: true) } ?? .all
             guard queue.mayStart(access) else { return blocked = (work, access) }
+            if changesSession { rollback = transaction.checkpoint }
             start(access, context) { [server] in await transaction.run(server) }
         case .close(let reply):
             if let reply { answer(reply) }
@@ -267,6 +272,7 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func finish(_ numbers: [Int], _ replies: [Reply], _ byteCount: Int, _ context: ChannelHandlerContext) {
         runningBytes -= byteCount
+        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .noList { session.restore(checkpoint, server) }
         for (number, reply) in zip(numbers, replies) {
             window = reply.byteCount > Self.longReply ? max(1, window / 2) : min(Self.runningMax, window + 1)
             queue.finish(number, reply)

@@ -21,6 +21,22 @@ struct Session: Sendable {
         "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(transaction.map { "\($0.parts.count)" } ?? "-1") resp=\(version.rawValue) "
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
     }
+
+    /// The properties that `SELECT` and `CLIENT` change as soon as they are queued. They are restored if the transaction does not run.
+    struct Checkpoint: Sendable, Equatable {
+        let database: Int
+        let name: String
+        let library: String
+        let libraryVersion: String
+    }
+
+    var checkpoint: Checkpoint { Checkpoint(database: database, name: name, library: library, libraryVersion: libraryVersion) }
+
+    mutating func restore(_ checkpoint: Checkpoint, _ server: RedisServer) {
+        (database, name) = (checkpoint.database, checkpoint.name)
+        (library, libraryVersion) = (checkpoint.library, checkpoint.libraryVersion)
+        server.note(self)
+    }
 }
 
 /// A parsed and validated command in the form in which ``RedisHandler`` executes it.
@@ -58,21 +74,25 @@ extension Session {
         case .quit: return .close(.ok)
         case .reset:
             self = Session(id: id, address: address, isAuthenticated: !server.hasPassword)
+            server.note(self)
             return .reply(.status("RESET"))
         case .multi:
             if transaction != nil { return .reply(.error("ERR MULTI calls can not be nested")) }
-            transaction = Transaction(database: database)
+            transaction = Transaction(checkpoint: checkpoint)
             return .reply(.ok)
         case .discard:
             guard let transaction else { return .reply(.error("ERR DISCARD without MULTI")) }
-            (database, self.transaction, watched) = (transaction.database, nil, nil)
+            (self.transaction, watched) = (nil, nil)
+            restore(transaction.checkpoint, server)
             return .reply(.ok)
         case .exec:
             guard var transaction else { return .reply(.error("ERR EXEC without MULTI")) }
             transaction.watched = watched
             (self.transaction, watched) = (nil, nil)
-            if transaction.isBroken { database = transaction.database }
-            if transaction.isBroken { return .reply(.error("EXECABORT Transaction discarded because of previous errors.")) }
+            if transaction.isBroken {
+                restore(transaction.checkpoint, server)
+                return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
+            }
             return transaction.parts.isEmpty && transaction.watched == nil ? .reply(.emptyList) : .transaction(transaction)
         case .keys, .work, .session, .server, .database: break
         }
