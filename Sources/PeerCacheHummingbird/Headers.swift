@@ -18,7 +18,15 @@ struct CacheDirectives: Sendable, Hashable {
     /// Parses the header, ignoring unknown directives and quoted field lists. For example, `private="a, b"` counts as `private`.
     init(_ fields: HTTPFields) {
         for field in fields where field.name == .cacheControl {
-            for part in field.value.utf8.split(separator: UInt8(ascii: ",")) { add(part) }
+            var isQuoted = false, isEscaped = false
+            let parts = field.value.utf8.split { byte in
+                if byte == UInt8(ascii: "\""), !isEscaped { isQuoted.toggle() }
+                isEscaped = isQuoted && !isEscaped && byte == UInt8(ascii: "\\")
+                return byte == UInt8(ascii: ",") && !isQuoted
+            }
+            for part in parts { add(part) }
+            // An unterminated string may have swallowed a directive such as `private`, so caching is not safe.
+            if isQuoted { noStore = true }
         }
     }
 

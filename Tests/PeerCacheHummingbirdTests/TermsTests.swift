@@ -35,6 +35,15 @@ import PeerCacheTestTraits
         #expect(try terms(control)?.freshMilliseconds == seconds.map { $0 * 1000 })
     }
 
+    @Test(arguments: [#"ext="a, public, b""#, #"ext="a\\", b="c, public, d""#, #"ext="a\", public, b""#, #"ext="a, no-store, b""#])
+    func directivesInsideQuotedStringsAreIgnored(extensions: String) throws {
+        #expect(try terms("\(extensions), max-age=9")?.audience == .visitors)
+    }
+
+    @Test func unterminatedQuotedStringPreventsCaching() throws {
+        #expect(try terms(#"max-age=9, ext="a, private"#) == nil)
+    }
+
     @Test func defaultTTLAppliesOnlyToCacheableResponses() throws {
         #expect(try terms(nil) == nil)
         #expect(try terms(nil, ttl: .milliseconds(1_500))?.freshMilliseconds == 1_500)
