@@ -192,12 +192,10 @@ private struct MessagePackElements: UnkeyedDecodingContainer {
     let decoder: MessagePackDecoder
     let count: Int?
     /// The offset of the next element.
-    private var offset: Int
-    private(set) var currentIndex = 0
+    var offset: Int
+    var currentIndex = 0
     var codingPath: [any CodingKey] { decoder.codingPath }
     var isAtEnd: Bool { currentIndex >= count ?? 0 }
-
-    init(decoder: MessagePackDecoder, count: Int, offset: Int) { (self.decoder, self.count, self.offset) = (decoder, count, offset) }
 
     private mutating func next<Output>(_ type: Any.Type, _ body: (MessagePackDecoder) throws -> Output) throws -> Output {
         let element = decoder.at(offset, MessagePackKey(intValue: currentIndex))

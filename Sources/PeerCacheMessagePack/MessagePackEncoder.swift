@@ -49,7 +49,7 @@ final class MessagePackEncoder: Encoder {
 
     func singleValueContainer() -> any SingleValueEncodingContainer {
         begin(.single)
-        return MessagePackSingle(encoder: self)
+        return MessagePackArray(encoder: self)
     }
 
     /// Records the kind of container. A type may request the same kind again, for example when a subclass adds to its superclass's keys.
@@ -148,7 +148,8 @@ private struct MessagePackMap<Key: CodingKey>: KeyedEncodingContainerProtocol {
     func superEncoder(forKey key: Key) -> any Encoder { encoder.addSide(key) }
 }
 
-private struct MessagePackArray: UnkeyedEncodingContainer {
+/// Appends values without keys. It also serves as the single-value container, for which the encoder writes no array header.
+private struct MessagePackArray: UnkeyedEncodingContainer, SingleValueEncodingContainer {
     let encoder: MessagePackEncoder
     var codingPath: [any CodingKey] { encoder.codingPath }
     var count: Int { encoder.count }
@@ -165,19 +166,6 @@ private struct MessagePackArray: UnkeyedEncodingContainer {
     }
     func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.addSide(nil).unkeyedContainer() }
     func superEncoder() -> any Encoder { encoder.addSide(nil) }
-}
-
-private struct MessagePackSingle: SingleValueEncodingContainer {
-    let encoder: MessagePackEncoder
-    var codingPath: [any CodingKey] { encoder.codingPath }
-
-    func encodeNil() { encoder.add(nil) { $0.writeNil() } }
-    func encode(_ value: Bool) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: String) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Double) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Float) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: some MessagePackInteger) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: some Encodable) throws { try encoder.add(value, nil) }
 }
 
 /// A coding key for a plain string or an array index.

@@ -48,7 +48,7 @@ private struct NestingEncoder: Encoder {
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> { KeyedEncodingContainer(Keys(inside: inside())) }
     func unkeyedContainer() -> any UnkeyedEncodingContainer { Elements(inside: inside()) }
-    func singleValueContainer() -> any SingleValueEncodingContainer { Single(inside: inside(isContainer: false)) }
+    func singleValueContainer() -> any SingleValueEncodingContainer { Elements(inside: inside(isContainer: false)) }
 
     func visit<Value: Encodable>(_ value: Value) throws {
         if Self.isPlain(Value.self) { return }
@@ -83,12 +83,10 @@ private struct NestingEncoder: Encoder {
         func superEncoder(forKey key: Key) -> any Encoder { inside }
     }
 
-    private struct Elements: UnkeyedEncodingContainer {
+    private struct Elements: UnkeyedEncodingContainer, SingleValueEncodingContainer {
         let inside: NestingEncoder
-        private(set) var count = 0
+        var count = 0
         var codingPath: [any CodingKey] { [] }
-
-        init(inside: NestingEncoder) { self.inside = inside }
 
         private mutating func next() -> NestingEncoder {
             count += 1
@@ -103,15 +101,5 @@ private struct NestingEncoder: Encoder {
         }
         mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { next().unkeyedContainer() }
         mutating func superEncoder() -> any Encoder { next() }
-    }
-
-    private struct Single: SingleValueEncodingContainer {
-        let inside: NestingEncoder
-        var codingPath: [any CodingKey] { [] }
-
-        func encodeNil() {}
-        func encode(_ value: Int128) {}
-        func encode(_ value: UInt128) {}
-        func encode(_ value: some Encodable) throws { try inside.visit(value) }
     }
 }
