@@ -92,22 +92,22 @@ struct AdminPage: Sendable {
     private var peers: HTML {
         // List failed peers first and then sort by name, so that peers keep their positions between refreshes.
         let shown = (status.lost + status.present).map { member in
-            (member: member, place: (member.level(in: status) == .wrong ? 0 : 1, NaturalOrder(member.title)))
+            (member: member, place: (member.level == .wrong ? 0 : 1, NaturalOrder(member.title)))
         }.sorted { $0.place < $1.place }.map(\.member)
         let left = status.members.count { $0.status == .left }
-        let note = left > 0 ? "\(left) left in the last ten minutes" : ""
+        let note = left > 0 ? ", \(left) left in the last ten minutes" : ""
         return """
-            <section><h2>Peers <small>\(status.present.count)\(note.isEmpty ? "" : ", " + note) · bars show store usage</small></h2>
+            <section><h2>Peers <small>\(status.present.count)\(note) · bars show store usage</small></h2>
             <div class="peers\(shown.count > 12 ? " many" : "")">\(shown.map { peer($0) })</div></section>
             """
     }
 
     private func peer(_ member: ClusterStatus.Member) -> HTML {
-        let peerStatus = member.told, level = member.level(in: status)
+        let peerStatus = member.told
         let reads =
             peerStatus.map { peerStatus in Figures.perSecond(peerStatus.caches.reduce(0) { $0 + $1.readCount }, peerStatus.window) } ?? ""
         return """
-            <a class="peer \(peerStatus == nil && level == .good ? "unknown" : "\(level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
+            <a class="peer \("\(member.level)")" href="/peers/\(member.id)" title="\(member.title), \(member.address)">
             <span class="name">\(HTML.name(short(member.title)))</span>
             <span class="row"><span>\(member.note)</span><span>\(reads)</span></span>
             \(HTML.bar(peerStatus?.fill ?? 0))</a>
@@ -206,9 +206,9 @@ extension PeerStatus {
 }
 
 extension ClusterStatus.Member {
-    func level(in status: ClusterStatus) -> Finding.Level {
-        if self.status == .dead || (told?.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return .wrong }
-        if self.status != .alive || told?.reasons.isEmpty == false { return .moving }
+    var level: Finding.Level {
+        if status == .dead || (told?.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return .wrong }
+        if status != .alive || told?.reasons.isEmpty == false { return .moving }
         return told == nil ? .moving : .good
     }
 

@@ -50,7 +50,6 @@ enum AdminStyle {
         .peer .name{display:block;font-weight:600;white-space:nowrap;overflow:hidden;text-overflow:ellipsis}
         .peer .row{font-size:13px;color:var(--soft);margin-bottom:7px}.peer .row span:first-child{overflow:hidden;text-overflow:ellipsis}
         .peer.moving{background:var(--moving-soft);border-color:var(--moving)}.peer.wrong{background:var(--wrong-soft);border-color:var(--wrong)}
-        .peer.unknown{border-left-color:var(--soft)}
         .scroll{overflow-x:auto;margin-inline:-18px;padding-inline:18px}
         table{border-collapse:collapse;width:100%}
         th{font-size:13px;font-weight:400;color:var(--soft);text-align:right;padding:0 0 6px 16px;white-space:nowrap;vertical-align:bottom}
@@ -69,7 +68,7 @@ enum AdminStyle {
         @media(max-width:900px){.tiles{grid-template-columns:1fr 1fr}.columns{grid-template-columns:1fr}}
         @media(max-width:620px){body>*{padding-inline:12px}.tiles{gap:10px}.tile{padding:12px 14px}.tile .value{font-size:23px}.tile .value small{font-size:13px}
         section{padding:14px}.scroll{margin-inline:-14px;padding-inline:14px}nav{margin-left:0;width:100%}form{grid-template-columns:1fr}
-        .peers{grid-template-columns:1fr 1fr}.many{grid-template-columns:1fr 1fr 1fr}.many .good .row,.many .unknown .row{display:none}\
+        .peers{grid-template-columns:1fr 1fr}.many{grid-template-columns:1fr 1fr 1fr}.many .good .row{display:none}\
         .many .name{font-size:13px;margin-bottom:5px}.wide{display:none}td .bar{width:60px;margin-right:8px}td:first-child{max-width:150px}td,th{padding-left:12px}}
         """
 }

@@ -7,17 +7,13 @@ struct AdminRequest: Sendable {
     /// The request path without the query string.
     var path: String
     var headers: HTTPHeaders
-    var body: [UInt8] = []
+    var body: [UInt8]
 
     init(_ head: HTTPRequestHead, body: [UInt8]) {
         method = head.method
         path = String(head.uri.prefix { $0 != "?" && $0 != "#" })
         headers = head.headers
         self.body = body
-    }
-
-    init(method: HTTPMethod = .GET, path: String, headers: HTTPHeaders = ["Host": "localhost"], body: [UInt8] = []) {
-        (self.method, self.path, self.headers, self.body) = (method, path, headers, body)
     }
 
     /// The fields of a URL-encoded form body. If a name occurs more than once, the first value wins.

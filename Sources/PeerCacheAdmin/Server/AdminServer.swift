@@ -7,9 +7,6 @@ internal import PeerCacheTransport
 /// The HTTP/1.1 server of the admin port. It serves one request per connection, limits the number of connections and the request size, and
 /// disconnects slow clients.
 package final class AdminServer: Sendable {
-    /// Produces the response to a request. It runs off the event loops, so that it does not delay cache requests.
-    typealias Respond = @Sendable (AdminRequest) async -> AdminResponse
-
     static let connectionsMax = 16
     /// The maximum size of a request, including its headers.
     static let requestBytesMax = 8 * 1024
@@ -26,15 +23,14 @@ package final class AdminServer: Sendable {
         var isStopped = false
     }
     private let state = Lock(State())
-    private let respond: Respond
+    private let site: AdminSite
     /// The server has its own task owner so that probes are answered even if the peer is overloaded. The limit exceeds `connectionsMax`
     /// because a client may disconnect while its task is still running.
     private let tasks = TaskOwner(countMax: 16 * connectionsMax)
 
     /// - Parameter token: The token that requests must present, except for the probes.
     package init(source: any AdminDataSource, token: String?) {
-        let site = AdminSite(source: source, gate: AdminGate(token: token))
-        respond = { await site.answer($0) }
+        site = AdminSite(source: source, gate: AdminGate(token: token))
     }
 
     /// The port on which the server is listening, or nil if it is not listening.
@@ -98,7 +94,8 @@ package final class AdminServer: Sendable {
     /// Starts a task that responds to a request. `send` is called once, on any thread, and the caller must then call ``hasSent(to:)``.
     fileprivate func answer(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.answering.insert(ObjectIdentifier(channel)) }
-        let started = tasks.start { [respond] in send(await respond(request)) }
+        // The task runs off the event loops, so that it does not delay cache requests.
+        let started = tasks.start { [site] in send(await site.answer(request)) }
         if started == nil { send(.text(.serviceUnavailable, "Too many requests are in progress.")) }
     }
 
@@ -109,8 +106,7 @@ package final class AdminServer: Sendable {
     package func stop() async {
         let (listener, connections) = state.withLock { state in
             state.isStopped = true
-            defer { state.listener = nil }
-            return (state.listener, state.connections)
+            return (state.listener.take(), state.connections)
         }
         tasks.stop()
         for connection in connections { connection.close(promise: nil) }

@@ -10,7 +10,8 @@ import PeerCacheTestTraits
     private let token = "0123456789abcdef-secret"
 
     private func status(_ token: String?, _ headers: HTTPHeaders) -> HTTPResponseStatus? {
-        AdminGate(token: token).refusal(of: AdminRequest(path: "/", headers: headers))?.status
+        let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/", headers: headers)
+        return AdminGate(token: token).refusal(of: AdminRequest(head, body: []))?.status
     }
 
     @Test(arguments: ["localhost", "LOCALHOST:7601", "127.0.0.1", "127.0.0.1:80", "10.1.2.3:7601", "[::1]", "[::1]:7601"])
