@@ -22,7 +22,9 @@ struct Terms: Sendable, Hashable {
     var staleMilliseconds: UInt64
     /// How long the response may be served after it expires, instead of an error.
     var errorMilliseconds: UInt64
+}
 
+extension Terms {
     /// Derives the policy from a response, or returns nil if the response cannot be shared.
     /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
     init?(_ response: Response, to visit: Visit, _ options: CacheOptions) {
@@ -53,13 +55,6 @@ struct Terms: Sendable, Hashable {
         }
         staleMilliseconds = bounded(directives.staleWhileRevalidate)
         errorMilliseconds = bounded(directives.staleIfError)
-    }
-
-    init(audience: Audience, freshMilliseconds: UInt64, staleMilliseconds: UInt64, errorMilliseconds: UInt64) {
-        self.audience = audience
-        self.freshMilliseconds = freshMilliseconds
-        self.staleMilliseconds = staleMilliseconds
-        self.errorMilliseconds = errorMilliseconds
     }
 }
 
