@@ -180,10 +180,7 @@ public final class RedisPort: Service, Sendable {
     private var connections: [any Channel] { state.withLock { Array($0.connections.values) } }
 
     private func stop() async {
-        let listener = state.withLock { state in
-            defer { state.listener = nil }
-            return state.listener
-        }
+        let listener = state.withLock { $0.listener.take() }
         try? await listener?.close()
         // Clients blocked in `BLPOP` notice that their session is gone and receive an error.
         server.clients.withLock { $0 = [:] }

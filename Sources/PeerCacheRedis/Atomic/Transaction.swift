@@ -119,9 +119,7 @@ struct Transaction: Sendable {
     private func runPlans(_ server: RedisServer) async -> Reply {
         var steps: [Int: [KeyStep]] = [:], results: [Int: ArraySlice<Reply>] = [:], replies: [Reply] = []
         for case .keys(let plan, let database) in parts { steps[database, default: []] += plan.steps }
-        for (database, steps) in steps {
-            results[database] = await server.runner(database).run(steps, [Reply?](repeating: nil, count: steps.count))[...]
-        }
+        for (database, steps) in steps { results[database] = await server.runner(database).run(steps)[...] }
         for case .keys(let plan, let database) in parts {
             replies.append(plan.combine(plan.steps.map { _ in results[database]?.popFirst() ?? .null }))
         }

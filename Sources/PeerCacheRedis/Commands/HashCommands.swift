@@ -132,13 +132,9 @@ extension Command {
         _ arguments: Arguments, _ change: @escaping @Sendable (ByteBuffer?) throws(CommandError) -> (ByteBuffer?, Reply)
     ) -> KeyPlan {
         let name = arguments.buffer(2)
-        return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
-            var hash = try HashValue(state.value)
+        return Self.change(arguments) { hash throws(CommandError) in
             let (value, reply) = try change(hash[name])
-            if let value {
-                _ = hash.set(name, value)
-                state.replace(hash.bytes)
-            }
+            if let value { _ = hash.set(name, value) }
             return reply
         }
     }

@@ -49,19 +49,17 @@ extension Command {
     }
 
     private static func copy(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        var target = session.database, replaces = false, index = 3
-        while index < arguments.count {
+        var target = session.database, replaces = false, rest = 3..<arguments.count
+        while let index = rest.popFirst() {
             if arguments.has("REPLACE", at: index) {
                 replaces = true
-            } else if arguments.has("DB", at: index), index + 1 < arguments.count {
-                index += 1
-                guard let number = arguments.integer(index) else { throw .notInteger }
+            } else if arguments.has("DB", at: index), let value = rest.popFirst() {
+                guard let number = arguments.integer(value) else { throw .notInteger }
                 guard server.databases.indices ~= Int(clamping: number) else { throw CommandError("ERR DB index is out of range") }
                 target = Int(number)
             } else {
                 throw .syntax
             }
-            index += 1
         }
         let from = DatabaseKey(arguments.array(1), in: session.database), to = DatabaseKey(arguments.array(2), in: target)
         guard from != to else { throw CommandError("ERR source and destination objects are the same") }
@@ -127,7 +125,7 @@ extension Command {
             throw CommandError("ERR invalid expire time in '\(arguments.text(0).lowercased())' command")
         }
         var conditions: Set<Expiry.Condition> = []
-        for index in 3..<max(3, arguments.count) {
+        for index in 3..<arguments.count {
             guard let condition = Expiry.Condition(rawValue: arguments.text(index).uppercased()) else {
                 throw CommandError("ERR Unsupported option \(arguments.text(index))")
             }

@@ -22,9 +22,9 @@ extension Command {
         KeyPlan(arguments.array(1), .read { state throws(CommandError) -> Reply in body(try CollectionValue.list.texts(of: state.value)) })
     }
 
-    /// Returns an operation that modifies a list. The list is only written if `body` changes the number of elements.
-    private static func change(_ body: @escaping @Sendable (inout [ByteBuffer]) -> Reply) -> KeyOperation {
-        .change { state throws(CommandError) -> Reply in
+    /// Returns a plan that modifies a list. The list is only written if `body` changes the number of elements.
+    private static func change(_ key: [UInt8], _ body: @escaping @Sendable (inout [ByteBuffer]) -> Reply) -> KeyPlan {
+        KeyPlan.change(key) { state throws(CommandError) -> Reply in
             var list = try CollectionValue.list.texts(of: state.value)
             let count = list.count, reply = body(&list)
             if list.isEmpty, count > 0 {
@@ -40,31 +40,27 @@ extension Command {
 
     private static func push(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let new = (2..<arguments.count).map { arguments.buffer($0) }, isLeft = isLeft(arguments)
-        return KeyPlan(
-            arguments.array(1),
-            change { list in
-                list = isLeft ? new.reversed() + list : list + new
-                return .integer(Int64(list.count))
-            })
+        return change(arguments.array(1)) { list in
+            list = isLeft ? new.reversed() + list : list + new
+            return .integer(Int64(list.count))
+        }
     }
 
     private static func pop(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard arguments.count <= 3 else { throw .wrongCount(arguments.text(0)) }
-        guard arguments.count == 3 else { return KeyPlan(arguments.array(1), pop(isLeft: isLeft(arguments))) }
+        guard arguments.count == 3 else { return pop(arguments.array(1), isLeft: isLeft(arguments)) }
         guard let count = arguments.integer(2), count >= 0 else { throw CommandError("ERR value is out of range, must be positive") }
         let isLeft = isLeft(arguments)
-        return KeyPlan(
-            arguments.array(1),
-            change { list in
-                if list.isEmpty { return .noList }
-                let popped = isLeft ? Array(list.prefix(Int(count))) : list.suffix(Int(count)).reversed()
-                if isLeft { list.removeFirst(popped.count) } else { list.removeLast(popped.count) }
-                return .list(popped.map { .bytes($0) })
-            })
+        return change(arguments.array(1)) { list in
+            if list.isEmpty { return .noList }
+            let popped = isLeft ? Array(list.prefix(Int(count))) : list.suffix(Int(count)).reversed()
+            if isLeft { list.removeFirst(popped.count) } else { list.removeLast(popped.count) }
+            return .list(popped.map { .bytes($0) })
+        }
     }
 
-    private static func pop(isLeft: Bool) -> KeyOperation {
-        change { list in
+    private static func pop(_ key: [UInt8], isLeft: Bool) -> KeyPlan {
+        change(key) { list in
             if list.isEmpty { return .null }
             return .bytes(isLeft ? list.removeFirst() : list.removeLast())
         }
@@ -87,12 +83,10 @@ extension Command {
 
     private static func ltrim(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let part = try Part(arguments)
-        return KeyPlan(
-            arguments.array(1),
-            change { list in
-                list = Array(list[part.of(list.count)])
-                return .ok
-            })
+        return change(arguments.array(1)) { list in
+            list = Array(list[part.of(list.count)])
+            return .ok
+        }
     }
 
     /// The maximum number of keys for `BLPOP`. It is limited because a blocked client polls all of them ten times per second.
@@ -104,7 +98,7 @@ extension Command {
             keys: keys,
             body: { space throws(AtomicCommand.Interruption) in
                 for key in keys {
-                    let reply = try space.run(KeyPlan(key.bytes, pop(isLeft: true)), in: key.database)
+                    let reply = try space.run(pop(key.bytes, isLeft: true), in: key.database)
                     if reply != .null { return reply.isError ? reply : .list([.bytes(ByteBuffer(bytes: key.bytes)), reply]) }
                 }
                 return .null

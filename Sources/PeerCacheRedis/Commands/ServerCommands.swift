@@ -55,7 +55,7 @@ extension Command {
     private static func command(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         let all = CommandTable.all.commands
         guard arguments.count > 1 else { return .list(all.map(\.facts)) }
-        let names = (2..<max(2, arguments.count)).map { arguments.text($0) }
+        let names = (2..<arguments.count).map { arguments.text($0) }
         switch arguments.text(1).uppercased() {
         case "COUNT": return .integer(Int64(all.count))
         case "LIST": return .list(all.map { .string($0.name.lowercased()) })

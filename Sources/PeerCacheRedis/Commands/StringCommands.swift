@@ -83,7 +83,7 @@ extension Command {
         return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
             guard let value = try state.string() else { return .string("") }
             let part = part.of(value.readableBytes)
-            return value.getSlice(at: value.readerIndex + part.lowerBound, length: part.count).map { .bytes($0) } ?? .null
+            return .value(value.getSlice(at: value.readerIndex + part.lowerBound, length: part.count))
         }
     }
 
@@ -113,7 +113,7 @@ extension Command {
         }
         if condition == nil, !keepsTTL, !returnsOld { return KeyPlan(key, .store(value, ttl: ttl)) }
         return KeyPlan.change(key) { [ttl, condition, keepsTTL, returnsOld] state throws(CommandError) in
-            let old: Reply = returnsOld ? try state.string().map { .bytes($0) } ?? .null : .null
+            let old: Reply = returnsOld ? .value(try state.string()) : .null
             if let condition, state.exists != (condition == .ifPresent) { return old }
             if keepsTTL { state.replace(value) } else { state.store(value, ttl: ttl) }
             return returnsOld ? old : .ok
@@ -133,7 +133,7 @@ extension Command {
     private static func getset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let value = arguments.buffer(2)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
-            let old: Reply = try state.string().map { .bytes($0) } ?? .null
+            let old = Reply.value(try state.string())
             state.store(value, ttl: nil)
             return old
         }

@@ -113,7 +113,8 @@ final class RedisHandler: ChannelInboundHandler {
     // MARK: Commands
 
     private var mayBegin: Bool {
-        isWritable && blocked == nil && rollback == nil && queue.count < window && queue.waitingBytes < Self.bytesMax && runningBytes < Self.bytesMax
+        isWritable && blocked == nil && rollback == nil && queue.count < window && queue.waitingBytes < Self.bytesMax
+            && runningBytes < Self.bytesMax
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.

@@ -194,9 +194,9 @@ struct KeyPlan: Sendable {
         case .single: return (replies.first ?? .null).limited
         // Return an error on its own, because clients would mistake an error inside a list for a value.
         case .list: return replies.first(where: \.isError) ?? Reply.list(replies).limited
-        case .sum, .ok:
+        case .ok: return replies.first(where: \.isError) ?? .ok
+        case .sum:
             if let error = replies.first(where: \.isError) { return error }
-            if case .ok = combination { return .ok }
             return .integer(replies.reduce(0) { sum, reply in if case .integer(let number) = reply { sum + number } else { sum } })
         }
     }

@@ -29,6 +29,12 @@ struct KeyRunner: Sendable {
 
     private func state(_ held: HeldValue?) -> KeyState { KeyState(held, limits) }
 
+    /// Runs a read-only step on a value that has been fetched, or on a missing key if the value is nil.
+    private func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
+        var state = state(value.map { HeldValue(value: $0, ttl: nil) })
+        return step.operation.run(&state)
+    }
+
     // MARK: Synchronous fast path
 
     /// Writes the reply to a `GET` directly to the output buffer if this process can answer it. Otherwise writes nothing and returns false.
@@ -78,12 +84,11 @@ struct KeyRunner: Sendable {
         switch step.operation {
         case .store(let value, let ttl) where ttl.map({ $0 > .zero }) ?? true: return store.setNow(step.key, value, ttl: ttl) ? .ok : nil
         case .text, .read:
-            var held: HeldValue?
-            guard store.getNow(step.key, { held = HeldValue(value: ByteBuffer(bytes: $0), ttl: nil) }) != nil else { return nil }
+            var value: ByteBuffer?
+            guard store.getNow(step.key, { value = ByteBuffer(bytes: $0) }) != nil else { return nil }
             // Decoding a large collection would hold up the event loop.
-            if let value = held?.value, value.readableBytes > Self.collectionBytesNowMax, CollectionValue(of: value) != nil { return nil }
-            var state = state(held)
-            return step.operation.run(&state)
+            if let value, value.readableBytes > Self.collectionBytesNowMax, CollectionValue(of: value) != nil { return nil }
+            return reply(to: step, value: value)
         case .store, .remove, .change, .readLife:
             do {
                 return try store.changeNow(step.key) { held in
@@ -129,15 +134,13 @@ struct KeyRunner: Sendable {
                     return !state.exists && !skipsUnlockedRead && store.loads ? unlockedReply : step.operation.run(&state)
                 })
         } catch {
-            var absent = state(nil)
-            return hide(error) ?? plan.combine(plan.steps.map { $0.operation.run(&absent) })
+            return hide(error) ?? plan.combine(plan.steps.map { self.reply(to: $0, value: nil) })
         }
     }
 
     /// Runs a command whose keys cannot be locked. Each key changes atomically, but independently of the others.
     func runWithoutLocks(_ plan: KeyPlan) async -> Reply {
-        let replies = [Reply?](repeating: nil, count: plan.steps.count)
-        guard let values = values(plan) else { return plan.combine(await run(plan.steps, replies)) }
+        guard let values = values(plan) else { return plan.combine(await run(plan.steps)) }
         do { try await store.setMany(values) } catch { return .error(CommandError(error).text) }
         return .ok
     }
@@ -154,8 +157,8 @@ struct KeyRunner: Sendable {
     }
 
     /// Runs the steps that have no reply yet and returns the replies of all steps.
-    func run(_ steps: [KeyStep], _ replies: [Reply?]) async -> [Reply] {
-        var replies = replies
+    func run(_ steps: [KeyStep], _ replies: [Reply?]? = nil) async -> [Reply] {
+        var replies = replies ?? [Reply?](repeating: nil, count: steps.count)
         for (index, step) in steps.enumerated() where replies[index] == nil { replies[index] = refusal(of: step) }
         let open = steps.indices.filter { replies[$0] == nil }
         if open.count == 1 {
@@ -187,10 +190,7 @@ struct KeyRunner: Sendable {
     private func readTogether(_ steps: [KeyStep]) async -> [Reply] {
         // If the batch fails, read each key separately so that one failing key does not affect the others.
         guard let values = try? await store.getMany(steps.map(\.key)) else { return await runEach(steps) }
-        return zip(steps, values).map { step, value in
-            var state = self.state(value.map { HeldValue(value: $0, ttl: nil) })
-            return step.operation.run(&state).limited
-        }
+        return zip(steps, values).map { reply(to: $0, value: $1).limited }
     }
 
     private func runEach(_ steps: [KeyStep]) async -> [Reply] {
@@ -210,8 +210,7 @@ struct KeyRunner: Sendable {
             var values = [ByteBuffer?](repeating: nil, count: batch.count), failure: Reply?
             do { values = try await store.getMany(batch.map { steps[$0].key }) } catch { failure = hide(error) }
             for (index, value) in zip(batch, values) {
-                var state = state(value.map { HeldValue(value: $0, ttl: nil) })
-                replies[index] = failure ?? steps[index].operation.run(&state)
+                replies[index] = failure ?? reply(to: steps[index], value: value)
                 bytes += replies[index]?.byteCount ?? 0
                 guard bytes <= limits.replyBytesMax else {
                     let error = Reply.error(
@@ -276,18 +275,14 @@ struct KeyRunner: Sendable {
     /// Returns the reply for a step whose key is too long, or nil if the step may run. A read sees a missing key, and a write fails.
     private func refusal(of step: KeyStep) -> Reply? {
         guard step.key.count > limits.keyBytesMax else { return nil }
-        guard step.operation.isRead else {
-            return .error(CommandError.keyTooLong(step.key, limits).text)
-        }
-        var state = state(nil)
-        return step.operation.run(&state)
+        return step.operation.isRead ? reply(to: step, value: nil) : .error(CommandError.keyTooLong(step.key, limits).text)
     }
 
     /// Returns the error reply for a failed read, or nil if the failure should be reported as a miss. Most failures become misses because
     /// few programs handle cache errors, whereas all of them can handle a miss.
     private func hide(_ error: any Error) -> Reply? {
-        if error is LockedKeys.TooLarge { return .error(CommandError(error).text) }
-        if let error = error as? PeerCacheError, [.incompatibleCache, .invalidConfiguration].contains(error.code) {
+        let code = (error as? PeerCacheError)?.code
+        if error is LockedKeys.TooLarge || code == .incompatibleCache || code == .invalidConfiguration {
             return .error(CommandError(error).text)
         }
         failures.count.wrappingAdd(1, ordering: .relaxed)
@@ -325,17 +320,15 @@ extension CommandError {
 
     /// Converts a cache error to a Redis error. The code is `TRYAGAIN` if nothing has changed and a retry may succeed.
     init(_ error: any Error) {
-        if error is LockedKeys.TooLarge {
-            self.init("ERR the values exceed \(Reply.bytesMax) bytes in total. Use fewer keys at a time")
-            return
-        }
-        guard let error = error as? PeerCacheError else {
-            self.init(error is CancellationError ? "TRYAGAIN the server is stopping" : "ERR \(error)")
-            return
-        }
-        switch error.code {
-        case .overloaded, .quorumUnavailable, .peerUnreachable, .notRunning, .shuttingDown: self.init("TRYAGAIN \(error.message)")
-        default: self.init("ERR \(error.message)")
+        switch error {
+        case is LockedKeys.TooLarge: self.init("ERR the values exceed \(Reply.bytesMax) bytes in total. Use fewer keys at a time")
+        case is CancellationError: self.init("TRYAGAIN the server is stopping")
+        case let error as PeerCacheError:
+            switch error.code {
+            case .overloaded, .quorumUnavailable, .peerUnreachable, .notRunning, .shuttingDown: self.init("TRYAGAIN \(error.message)")
+            default: self.init("ERR \(error.message)")
+            }
+        default: self.init("ERR \(error)")
         }
     }
 }

@@ -25,8 +25,7 @@ package struct ReplyWriter: Sendable {
                 buffer.writeString(text)
                 buffer.writeStaticString("\r\n")
             } else {
-                var text = text
-                text.withUTF8 { write(UnsafeRawBufferPointer($0)) }
+                write(.string(text), version)
             }
         case .decimal(let text): if version == .three { line(0x2C, text) } else { write(.string(text), version) }
         case .null: writeNull(version)

@@ -69,8 +69,7 @@ struct ScriptRun: Sendable {
             if isReadOnly, command.flags.contains(.write) {
                 throw CommandError("ERR Write commands are not allowed from read-only scripts.")
             }
-            var session = Session(id: 0, address: "", isAuthenticated: true)
-            session.database = database
+            var session = Session(id: 0, address: "", database: database, isAuthenticated: true)
             switch command.action {
             case .keys(let plan): return .keys(try plan(arguments), database: database)
             case .work(let body) where ["RENAME", "RENAMENX", "COPY", "MSETNX"].contains(command.name):
