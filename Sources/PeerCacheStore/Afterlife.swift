@@ -19,7 +19,7 @@ extension ByteStore {
     /// does not. It is evicted like a value, so absences cannot displace tombstones.
     package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
         key.withUnsafeBytes { key in
-            write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp) { _ in stamp }.0
+            write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0
         }
     }
 }

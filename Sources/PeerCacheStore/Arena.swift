@@ -210,9 +210,8 @@ struct Arena: ~Copyable {
                 records.unlink(page, from: &pool.whole)
                 if extentPages * Self.pageBytes >= PageSource.alignment {
                     // This is only needed for extents of 2 MiB, because smaller ones are never backed by huge pages.
-                    let extent = (Int(page) - 1) / extentPages
-                    source.forbidHugePages(
-                        base + (extent * extentPages + 1) * Self.pageBytes, Self.extentBytes(extent, pool.committed, extentPages))
+                    let start = (Int(page) - 1) / extentPages * extentPages
+                    source.forbidHugePages(base + (start + 1) * Self.pageBytes, min(extentPages, pool.committed - start) * Self.pageBytes)
                 }
                 source.decommit(base + Int(page) * Self.pageBytes, unitPages * Self.pageBytes)
                 records.link(page, to: &pool.holes)
@@ -223,9 +222,5 @@ struct Arena: ~Copyable {
             }
             return trimmed
         }
-    }
-
-    private static func extentBytes(_ extent: Int, _ committed: Int, _ extentPages: Int) -> Int {
-        min(extentPages, committed - extent * extentPages) * pageBytes
     }
 }

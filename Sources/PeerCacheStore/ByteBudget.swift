@@ -5,15 +5,12 @@ internal import Synchronization
 ///
 /// Relaxed atomics are sufficient, because no other memory is published through these counters.
 struct ByteBudget: ~Copyable {
-    private let countedBytes: Atomic<Int>
+    private let countedBytes = Atomic<Int>(0)
     private let limitBytes: Atomic<Int>
     /// The part of the total that is charged for tombstones.
     let tombstoneBytes = Atomic<Int>(0)
 
-    init(limit: Int) {
-        countedBytes = Atomic(0)
-        limitBytes = Atomic(limit)
-    }
+    init(limit: Int) { limitBytes = Atomic(limit) }
 
     var limit: Int { limitBytes.load(ordering: .relaxed) }
     var counted: Int { countedBytes.load(ordering: .relaxed) }

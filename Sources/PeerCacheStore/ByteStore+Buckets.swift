@@ -49,7 +49,7 @@ extension ByteStore {
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
     ) -> Stamp? {
         guard bucket.index >= 0 else { return nil }
-        return shard(ofSlot: bucket.slot)?.pointee.lock.withLock { shard in
+        return shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
             guard shard.slots.isHeld(bucket.slot) else { return nil }
             var leftOut = Stamp.zero
             let watermark = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
@@ -77,7 +77,7 @@ extension ByteStore {
 
     /// Removes the entry with this stamp without raising the watermark, which would reject an older entry that replaces it.
     package func discard(_ id: KeyID, _ key: UnsafeRawBufferPointer, stamp: Stamp) {
-        shard(of: id).pointee.lock.withLock { shard in
+        shard(of: id).pointee.withLock { shard in
             let handle = shard.find(id, key)
             guard handle != 0, shard.entries[handle].stamp == stamp else { return }
             shard.remove(handle, isInWheel: shard.entries[handle].state.expires)
@@ -89,7 +89,7 @@ extension ByteStore {
     ///
     /// Merges raise the eviction watermark too, so it counts only up to the last invalidation that this store has applied.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
-        shard(of: id).pointee.lock.withLock { min($0.settledFloor(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
+        shard(of: id).pointee.withLock { min($0.settledFloor(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
     }
 
     /// Drops the entries of a bucket that are below another replica's watermark, unless that replica still has the key. Such entries may be

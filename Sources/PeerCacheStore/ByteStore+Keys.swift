@@ -21,7 +21,7 @@ extension ByteStore {
                 guard entries < Self.entriesMax, keyBytes < Self.keyBytesMax else { break }
             }
             guard let shard = shard(ofSlot: Int(hash >> 18)) else { break }
-            let (count, next) = shard.pointee.lock.withLock { shard in
+            let (count, next) = shard.pointee.withLock { shard in
                 shard.keys(of: cache.value, from: UInt32(truncatingIfNeeded: hash), now: now) { hash, key in
                     guard let slot = Slot(index: Int(hash >> 18)), isWanted(slot) else { return }
                     keyBytes = append(key)
@@ -45,11 +45,7 @@ extension Shard {
         index.forEach(in: location.word) { handle in
             count += 1
             let entry = entries[handle]
-            guard entry.cache == cache, entry.hash >= hash, !entry.state.isTombstone, !entry.isAbsence, !entry.isDead(at: now),
-                !isCleared(entry)
-            else {
-                return
-            }
+            guard entry.cache == cache, entry.hash >= hash, isReadable(entry, now: now) else { return }
             body(entry.hash, key(entry))
         }
         return (count, index.end(of: location, hash))

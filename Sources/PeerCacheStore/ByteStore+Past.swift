@@ -36,14 +36,13 @@ extension Shard {
         let handle = find(id, key)
         if handle != 0 {
             let entry = entries[handle]
-            if let cause = fateOfUnreadable(entry, now: now) {
-                switch cause {
-                case .expired: return KeyPast(fate: cause, at: Tick(entry.expiry))
-                case .removed, .evicted, .tagged:
-                    let stamp = entry.state.isTombstone ? entry.stamp : shared.caches.pointee.floor(entry.cache)
-                    guard cause == .removed else { return KeyPast(fate: cause, at: now) }
-                    return KeyPast(fate: cause, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
-                }
+            switch fateOfUnreadable(entry, now: now) {
+            case .expired: return KeyPast(fate: .expired, at: Tick(entry.expiry))
+            case .removed:
+                let stamp = entry.state.isTombstone ? entry.stamp : shared.caches.pointee.floor(entry.cache)
+                return KeyPast(fate: .removed, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
+            case let cause?: return KeyPast(fate: cause, at: now)
+            case nil: break
             }
         }
         return order.fates.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { KeyPast(fate: $0.fate, at: $0.at) }

@@ -22,7 +22,7 @@ extension ByteStore {
                 quotas.append(cache.value)
             }
             if (bytes != nil) != hasQuota {
-                for number in 0..<shardCount { cells[number].lock.withLock { $0.setHasQuota(bytes != nil, cache.value) } }
+                for number in 0..<shardCount { cells[number].withLock { $0.setHasQuota(bytes != nil, cache.value) } }
             }
             cell.pointee.quota.store(bytes.map { max(Self.quotaMin, $0) } ?? 0, ordering: .relaxed)
             if bytes == nil, hasQuota {
@@ -42,7 +42,7 @@ extension ByteStore {
             let own = shared.caches.pointee.counts(cache, shard: number)?.pointee.valueBytesNow ?? 0
             var share = Int(Double(excess) * (Double(own) / Double(all)))
             while share > 0 {
-                let freed = cells[number].lock.withLock { $0.evict(cache, bytes: share) }
+                let freed = cells[number].withLock { $0.evict(cache, bytes: share) }
                 share = freed == 0 ? 0 : share - freed
             }
         }
@@ -52,7 +52,7 @@ extension ByteStore {
     func keepQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
-                if cells[(first + step) & (shardCount - 1)].lock.withLock({ $0.evict(cache, bytes: excess) }) == 0 { break }
+                if cells[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 { break }
             }
         }
     }

@@ -44,7 +44,7 @@ extension ByteStore {
         for attempt in 1...Self.attempts {
             // The last attempt holds the lock for the whole copy, so that concurrent writes cannot starve the reader.
             let stepMax = attempt == Self.attempts ? Int.max : Self.stepBytes
-            let (result, isWhole) = shard(of: id).pointee.lock.withLock { shard -> (ReadResult, Bool) in
+            let (result, isWhole) = shard(of: id).pointee.withLock { shard -> (ReadResult, Bool) in
                 guard let entry = shard.use(id, key, now: now) else { return (.miss, true) }
                 let info = entry.info, range = info.range(withTags: withTags)
                 guard range.count <= destination.count else { return (.tooSmall(info), true) }
@@ -67,7 +67,7 @@ extension ByteStore {
         var position = part.lowerBound
         while position < part.upperBound {
             let range = position..<min(position + step, part.upperBound)
-            let isSame = shard(of: id).pointee.lock.withLock { shard in
+            let isSame = shard(of: id).pointee.withLock { shard in
                 let handle = shard.find(id, key)
                 guard handle != 0, shard.entries[handle].info == info else { return false }
                 shard.copyContent(shard.entries[handle], range, to: start + (position - part.lowerBound))
@@ -117,7 +117,7 @@ extension ByteStore {
     ) -> Bool {
         enum Step { case done(Bool), copy(EntryInfo) }
         for attempt in 1...Self.attempts {
-            let step = shard(of: id).pointee.lock.withLock { shard -> Step in
+            let step = shard(of: id).pointee.withLock { shard -> Step in
                 guard let entry = shard.use(id, key, now: now) else { return .done(false) }
                 let info = entry.info, range = info.range(withTags: withTags)
                 if info.valueBytes > limit {
@@ -170,7 +170,7 @@ extension ByteStore {
             }
             if seqLock.era.wantsHit(found.tail) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
-                _ = cell.pointee.lock.withLockIfAvailable { shard in
+                _ = cell.pointee.withLockIfAvailable { shard in
                     if seqLock.begin() == number { shard.order.hit(found.handle, shard.entries) }
                 }
             }
@@ -302,7 +302,7 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
 extension ByteStore {
     /// Counts a use of an entry without reading it. `hash` is the upper half of the key's hash.
     package func noteRead(hash: UInt32, in cache: CacheIndex) {
-        shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.lock.withLock { shard in
+        shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.withLock { shard in
             let entries = shard.entries
             let handle = shard.index.find(hash) { entries[$0].hash == hash && entries[$0].cache == cache.value }
             if handle != 0, !entries[handle].state.isTombstone { shard.order.hit(handle, entries) }

@@ -86,7 +86,7 @@ extension ByteStore {
 
     /// Drops the matching tagged values in one slice of the key hashes. Returns the hash at which the next slice begins, if there is one.
     private func dropTaggedValues(from start: UInt64, where isRemoved: (borrowing Shard, EntryRef) -> Bool) -> UInt64? {
-        shard(ofSlot: Int(start >> 18))?.pointee.lock.withLock { shard in
+        shard(ofSlot: Int(start >> 18))?.pointee.withLock { shard in
             shard.dropTaggedValues(from: start, workMax: Self.tagSweepWorkPerLock, where: isRemoved)
         }
     }

@@ -24,7 +24,7 @@ extension ByteStore {
         while idle < shardCount, dropped < entriesMax {
             let hand = expiryHand.wrappingAdd(1, ordering: .relaxed).oldValue
             let dropsMax = min(Self.dropsPerLock, entriesMax - dropped)
-            let slice = cells[hand & (shardCount - 1)].lock.withLock { shard in
+            let slice = cells[hand & (shardCount - 1)].withLock { shard in
                 shard.wheel.isBehind(now) ? shard.expire(now: now, dropsMax: dropsMax, looksMax: Self.looksPerLock) : nil
             }
             dropped += slice?.dropped ?? 0
@@ -48,7 +48,7 @@ extension ByteStore {
     package func setLimit(_ bytes: Int) {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(limitFloor, bytes))
-        if isLower { for number in 0..<shardCount { cells[number].lock.withLock { $0.order.expectNothing() } } }
+        if isLower { for number in 0..<shardCount { cells[number].withLock { $0.order.expectNothing() } } }
     }
 
     /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
@@ -58,18 +58,13 @@ extension ByteStore {
         memory.counted = shared.budget.pointee.counted
         for cache in 0..<UInt16(shared.caches.pointee.count) { memory.charged += usage(of: CacheIndex(cache)).bytes }
         for number in 0..<shardCount {
-            let (counts, slots) = cells[number].lock.withLock { ($0.counts, $0.slots.heldCount) }
+            let (counts, slots) = cells[number].withLock { ($0.counts, $0.slots.heldCount) }
             memory.entries += counts.entries - counts.tombstones
             memory.tombstones += counts.tombstones
             memory.slotsHeld += slots
             memory.evictions += counts.evictions
             memory.expiries += counts.expiries
             memory.collections += counts.collections
-            memory.clearances += counts.clearances
-            memory.forgotten.floor += counts.forgotten.floor
-            memory.forgotten.tooLarge += counts.forgotten.tooLarge
-            memory.forgotten.noRoom += counts.forgotten.noRoom
-            memory.forgotten.expired += counts.forgotten.expired
         }
         return memory
     }
@@ -82,7 +77,7 @@ extension ByteStore {
         while shared.budget.pointee.isExceeded, idle < shardCount {
             if shared.arena.pointee.trim(shared.budget.pointee) > 0 { continue }
             if left <= 0 { return true }
-            let slice = cells[state.hand & (shardCount - 1)].lock.withLock { $0.givePages(1, dropsMax: Self.dropsPerLock) }
+            let slice = cells[state.hand & (shardCount - 1)].withLock { $0.givePages(1, dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
             left -= slice.bytes
             state.hand &+= 1
@@ -94,7 +89,7 @@ extension ByteStore {
         var idle = 0
         while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
             if left <= 0 { return true }
-            let slice = cells[state.hand & (shardCount - 1)].lock.withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
+            let slice = cells[state.hand & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 ? idle + 1 : 0
             left -= slice.bytes
             state.hand &+= 1
@@ -106,7 +101,7 @@ extension ByteStore {
     private func fitOrders(_ left: inout Int) -> Bool {
         for number in 0..<shardCount {
             let memory = CountedMemory(shared)
-            while let isGranted = cells[number].lock.withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
+            while let isGranted = cells[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
                 if left <= 0 { return true }
                 left -= Arena.pageBytes
                 if isGranted { continue }
@@ -132,7 +127,7 @@ extension ByteStore {
             if left <= 0 { return true }
             let starts = state.startsShard
             let bytesMax = left
-            let slice = cells[state.clearingShard].lock.withLock { shard in
+            let slice = cells[state.clearingShard].withLock { shard in
                 if starts { shard.startClearing() }
                 return shard.dropCleared(looksMax: Self.looksPerLock, bytesMax: bytesMax)
             }

@@ -23,9 +23,7 @@ extension ByteStore {
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
-                write(
-                    WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now), stamp: nil,
-                    mint: mint)
+                write(WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now), mint: mint)
             }
         }
     }
@@ -41,7 +39,7 @@ extension ByteStore {
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             withTombstone(version, keep) { content in
-                write(WriteRequest(id: id, key: key, content: content, now: now), stamp: nil, mint: mint)
+                write(WriteRequest(id: id, key: key, content: content, now: now), mint: mint)
             }
         }
     }
@@ -55,14 +53,11 @@ extension ByteStore {
     /// checked that the stamp is not too far ahead of the clock.
     package func apply(
         _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), stamp: Stamp,
-        ttl: Duration?,
-        kind: WriteKind, now: Tick
+        ttl: Duration?, kind: WriteKind, now: Tick
     ) -> WriteResult {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
-                write(WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, kind), tags: tags, now: now), stamp: stamp) { _ in
-                    stamp
-                }.0
+                write(WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, kind), tags: tags, now: now), stamp: stamp).0
             }
         }
     }
@@ -73,7 +68,7 @@ extension ByteStore {
     ) -> WriteResult {
         key.withUnsafeBytes { key in
             withTombstone(version, keep) { content in
-                write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp) { _ in stamp }.0
+                write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp).0
             }
         }
     }
@@ -92,7 +87,8 @@ extension ByteStore {
         }
     }
 
-    func write(_ request: WriteRequest, stamp: Stamp?, mint: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
+    /// Writes with `stamp`, or with the stamp that `mint` returns if `stamp` is `nil`.
+    func write(_ request: WriteRequest, stamp: Stamp? = nil, mint: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
         guard let cell = shared.caches.pointee.cell(request.id.cache.value) else { return (.notHolder, .zero) }
         let own = shard(of: request.id)
         var request = request
@@ -101,7 +97,7 @@ extension ByteStore {
         var rounds = 0
         while true {
             let (mayWait, mayChooseDonor) = (rounds < Self.roundsMax, rounds < Self.donorRoundsMax)
-            let step = own.pointee.lock.withLock {
+            let step = own.pointee.withLock {
                 $0.write(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, mint: mint)
             }
             rounds += 1
@@ -120,13 +116,13 @@ extension ByteStore {
     }
 
     /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.
-    func makePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<ShardCell>?) -> Int {
+    func makePages(_ pages: Int, from donor: Int, except own: UnsafeMutablePointer<Lock<Shard>>?) -> Int {
         var freed = 0
         for step in 0..<shardCount where freed < pages {
             let cell = cells + (donor + step) % shardCount
             if cell == own { continue }
             let needed = pages - freed
-            freed += cell.pointee.lock.withLock { $0.givePages(needed, dropsMax: Shard.evictionsMax).pages }
+            freed += cell.pointee.withLock { $0.givePages(needed, dropsMax: Shard.evictionsMax).pages }
         }
         return freed
     }

@@ -5,13 +5,6 @@
 package import PeerCacheCore
 internal import Synchronization
 
-/// A shard and the lock that protects it. Its address never changes.
-struct ShardCell: ~Copyable {
-    let lock: Lock<Shard>
-
-    init(_ shard: consuming sending Shard) { lock = Lock(shard) }
-}
-
 /// Stores the entries that this peer owns or replicates, as bytes, within one memory limit (StoreLayout.md, "Rules of the byte store").
 ///
 /// Each shard covers a contiguous range of slots and has its own lock. The store is deterministic, because it reads no clock and uses no
@@ -28,7 +21,8 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     let shardCount: Int
     /// A slot's shard number is `slot >> shardShift`.
     let shardShift: Int
-    let cells: UnsafeMutablePointer<ShardCell>
+    /// The shards, each behind its own lock. Their addresses never change.
+    let cells: UnsafeMutablePointer<Lock<Shard>>
     let shared: StoreShared
     let reader: StoreReader
     /// The memory that eviction cannot free.
@@ -85,13 +79,13 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
             let shard = plan.shard(
                 number, fixed: fixed.base, shared: shared, policy: policy, isExact: isExact,
                 entriesExpected: limit / count / Self.bytesPerEntryExpected)
-            (cells + number).initialize(to: ShardCell(shard))
+            (cells + number).initialize(to: Lock(shard))
         }
     }
 
     deinit {
         for number in 0..<shardCount {
-            cells[number].lock.withLock { $0.order.deallocate(CountedMemory(shared)) }
+            cells[number].withLock { $0.order.deallocate(CountedMemory(shared)) }
         }
         cells.deinitialize(count: shardCount)
         cells.deallocate()
@@ -100,7 +94,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     private static var cellCharge: Int {
-        MemoryLayout<ShardCell>.stride + AllocatorClass.charge(MemoryLayout<Shard>.stride) + AllocatorClass.charge(64)
+        MemoryLayout<Lock<Shard>>.stride + AllocatorClass.charge(MemoryLayout<Shard>.stride) + AllocatorClass.charge(64)
             + ValueOrder.setCharge
     }
 
@@ -112,20 +106,20 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     static func powerOfTwo(atMost number: Int) -> Int { 1 << (Int.bitWidth - 1 - max(1, number).leadingZeroBitCount) }
 
     @inline(__always)
-    func shard(ofSlot slot: Int) -> UnsafeMutablePointer<ShardCell>? {
+    func shard(ofSlot slot: Int) -> UnsafeMutablePointer<Lock<Shard>>? {
         guard slot >= 0, slot < Slot.count else { return nil }
         return cells + slot >> shardShift
     }
 
     @inline(__always)
-    func shard(of id: KeyID) -> UnsafeMutablePointer<ShardCell> {
+    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> {
         cells + Slot(hash: id.hash).index &>> shardShift
     }
 
     /// Calls `body` with the key's shard, under its lock.
     @inline(__always)
     func withShard<Result>(of id: KeyID, _ key: RawSpan, _ body: (inout Shard, UnsafeRawBufferPointer) -> Result) -> Result {
-        key.withUnsafeBytes { key in shard(of: id).pointee.lock.withLock { body(&$0, key) } }
+        key.withUnsafeBytes { key in shard(of: id).pointee.withLock { body(&$0, key) } }
     }
 
     /// Returns the metadata of a key's entry, including tombstones and expired entries, but not cleared ones. This does not affect the

@@ -38,14 +38,14 @@ extension ByteStore {
     /// Sets whether a cache has a watermark of its own. Call this before the cache stores anything. Strict caches have none, because their
     /// voters also answer for caches that they have not registered.
     package func setWatermarkIsolated(_ isIsolated: Bool, _ cache: CacheIndex) {
-        for number in 0..<shardCount { cells[number].lock.withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
+        for number in 0..<shardCount { cells[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
     }
 
     /// Returns a watermark for each isolated cache that covers everything the cache has dropped from these slots.
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
         var result = CacheWatermarks(), previous: Int?
         for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {
-            cells[number].lock.withLock { result.formUnion($0.watermarks) }
+            cells[number].withLock { result.formUnion($0.watermarks) }
             previous = number
         }
         return result.all

@@ -27,8 +27,6 @@ struct FateTable: ~Copyable {
     /// The peak entry count since ``expectNothing()``. The table is sized by the peak, so that it can record a mass removal.
     private var entriesMax = 0
 
-    init() {}
-
     var bytes: Int { table.bytes }
     var pieces: Int { table.wholePieces }
 

@@ -41,11 +41,12 @@ struct FixedPlan {
         let seqLock = Gate(gates(fixed) + number * Gate.bytes)
         let table = fixed + tables + number * (Self.tableBytes + slotBytes)
         let (slots, ranges) = (Slot.count / shards, roots / shards)
+        let entries = EntryMemory(base: shared.arena.pointee.base)
         return Shard(
-            number: number, shared: shared, gate: seqLock,
+            number: number, shared: shared, gate: seqLock, entries: entries,
             index: ShardIndex(
-                entries: EntryMemory(base: shared.arena.pointee.base), roots: roots(fixed) + number * ranges, firstRoot: number * ranges,
-                rootCount: ranges, rootShift: rootShift),
+                entries: entries, roots: roots(fixed) + number * ranges, firstRoot: number * ranges, rootCount: ranges, rootShift: rootShift
+            ),
             slab: Slab(arena: shared.arena, budget: shared.budget, table: table),
             order: ValueOrder(
                 policy, isExact: isExact, entriesExpected: entriesExpected, published: seqLock.era,

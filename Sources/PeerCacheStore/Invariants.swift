@@ -12,7 +12,7 @@ extension ByteStore {
         var orderBytes = 0
         var usage: [UInt16: CacheUsage] = [:]
         for number in 0..<shardCount {
-            let recount = cells[number].lock.withLock { $0.recount() }
+            let recount = cells[number].withLock { $0.recount() }
             if let problem = recount.problem { return "shard \(number): \(problem)" }
             usedPages += recount.pages
             tombstoneBytes += recount.tombstoneBytes
@@ -63,7 +63,6 @@ extension Shard {
         }
         if wheel.count != recount.expiring { return "\(wheel.count) entries in the wheel, \(recount.expiring) with an expiry" }
         if let problem = wheel.check(entries) { return problem }
-        if slots.heldRecount != slots.heldCount { return "\(slots.heldCount) slots counted as held, \(slots.heldRecount) found" }
         return slab.check(items: recount.items)
     }
 

@@ -38,15 +38,14 @@ struct LegacyTagClocks: ~Copyable, @unchecked Sendable {  // The table pointer a
     /// Whether any tag was ever removed.
     var isUsed: Bool { table.load(ordering: .relaxed) != nil }
 
+    /// Allocates the table if necessary. Writers do not race, because they hold ``TagRemovalLog/maintenance``.
     private func makeClocks() -> UnsafeMutablePointer<Atomic<UInt64>> {
         if let clocks { return clocks }
         let new = UnsafeMutableRawPointer.allocate(byteCount: Self.count * MemoryLayout<Atomic<UInt64>>.stride, alignment: 64)
         let cells = new.bindMemory(to: Atomic<UInt64>.self, capacity: Self.count)
         for position in 0..<Self.count { (cells + position).initialize(to: Atomic(0)) }
-        let (exchanged, other) = table.compareExchange(expected: nil, desired: new, ordering: .acquiringAndReleasing)
-        if exchanged { return cells }
-        new.deallocate()  // Another thread installed its table first.
-        return other?.assumingMemoryBound(to: Atomic<UInt64>.self) ?? cells
+        table.store(new, ordering: .releasing)
+        return cells
     }
 
     private static func forEachPlace(of tag: UInt32, _ body: (Int) -> Void) {

@@ -8,9 +8,7 @@ package struct MemoryOutlook: Hashable, Sendable {
     /// The number of misses that would have been hits with double the memory.
     package var gainedByDouble = 0.0
 
-    package init(lostByHalf: Double = 0, gainedByDouble: Double = 0) {
-        (self.lostByHalf, self.gainedByDouble) = (lostByHalf, gainedByDouble)
-    }
+    package init() {}
 }
 
 /// Estimates the store's hit ratio at other memory sizes, for metrics. It uses a fixed-size sample of the keys (Waldspurger et al.,

@@ -19,7 +19,7 @@ extension Shard {
                     if !entry.info.isTombstone, Int(entry.contentBytes) > valueBytesMax() {
                         body(entry.id, key(entry), infoWithVersion(entry), nil)
                     } else {
-                        visit(entry) { body($0, $1, $2, $3) }
+                        visit(entry, body)
                     }
                 }
             }
@@ -27,7 +27,7 @@ extension Shard {
         return slots.floor(bucket)
     }
 
-    private func visit(_ entry: EntryRef, _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void) {
+    private func visit(_ entry: EntryRef, _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void) {
         if let content = contiguousContent(entry) { return body(entry.id, key(entry), entry.info, content) }
         withUnsafeTemporaryAllocation(byteCount: Int(entry.contentBytes), alignment: 16) { buffer in
             if let start = buffer.baseAddress { copyContent(entry, 0..<buffer.count, to: start) }

@@ -81,7 +81,6 @@ extension Shard {
             if isWorthEmptying, emptyPages() { continue }
             guard let victim = victim(incoming: 0, sparing: 0) else {
                 if emptyPages() { continue }
-                slice.isComplete = true
                 break
             }
             slice.bytes += charge(entries[victim])

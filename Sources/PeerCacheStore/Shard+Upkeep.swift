@@ -9,7 +9,7 @@ extension Shard {
         var bytes = 0
         /// The number of pages returned to the pool.
         var pages = 0
-        /// Whether the shard has no more work of this kind.
+        /// Whether the shard has finished expiring or clearing entries.
         var isComplete = false
     }
 
@@ -26,7 +26,6 @@ extension Shard {
             drop(handle, .due)
             slice.dropped += 1
         }
-        slice.looks = looksMax - scansLeft
         if slice.dropped > 0 { publishAge() }
         return slice
     }
@@ -63,7 +62,6 @@ extension Shard {
             drop(tombstones.back, .collected)
             slice.dropped += 1
         }
-        slice.isComplete = tombstones.back == 0
         return slice
     }
 }

@@ -60,11 +60,7 @@ extension Shard {
             return .done(request.isExplicit ? .stored : .forgotten, final)
         }
         let lifetime = request.life(final)
-        guard hasRoom, !isDead(lifetime) else {
-            let reason: WritableKeyPath<ForgottenCounts, Int> = isTooLarge ? \.tooLarge : isDead(lifetime) ? \.expired : \.noRoom
-            counts.forgotten[keyPath: reason] += 1
-            return discard(request, final, found)
-        }
+        guard hasRoom, !isDead(lifetime) else { return discard(request, final, found) }
         store(request, final, lifetime, found, &pending)
         publishAge()
         return .done(.stored, final)
@@ -95,7 +91,6 @@ extension Shard {
         let latest = guardStamp(request, found)
         if stamp > latest { return nil }
         if found != 0 { return stamp == latest ? .stored : .superseded }
-        counts.forgotten.floor += 1
         return .forgotten
     }
 

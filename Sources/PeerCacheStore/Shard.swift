@@ -1,8 +1,8 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Stores the entries of a range of slots. It is protected by ``ShardCell/lock``, and lock-free readers validate their reads with ``gate``
-/// (`ByteStore+Read.swift`).
+/// Stores the entries of a range of slots. It is protected by its lock in ``ByteStore/cells``, and lock-free readers validate their reads
+/// with ``gate`` (`ByteStore+Read.swift`).
 ///
 /// A shard never calls another shard. The shared state (arena, budget, caches and ages) is either atomic or has a lock that is always taken
 /// last, so shards cannot deadlock.
@@ -30,21 +30,6 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// The time of the last write or expiry pass.
     var now = Tick(0)
 
-    init(
-        number: Int, shared: StoreShared, gate: Gate, index: ShardIndex, slab: consuming Slab, order: consuming ValueOrder,
-        wheel: TimerWheel, slots: consuming SlotTable
-    ) {
-        self.number = number
-        self.shared = shared
-        self.gate = gate
-        entries = index.entries
-        self.index = index
-        self.slab = slab
-        self.order = order
-        self.wheel = wheel
-        self.slots = slots
-    }
-
     // MARK: Looking up
 
     /// Returns the handle of a key's entry, even a tombstone or an expired or cleared one, or 0. It compares at most 36 entries.
@@ -62,13 +47,19 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         shared.caches.pointee.isCleared(entry.cache, clock: entry.clock, origin: entry.origin) || entry.tagCount > 0 && hasRemovedTag(entry)
     }
 
+    /// Returns whether an entry is a value that has neither expired nor been cleared.
+    @inline(__always)
+    func isReadable(_ entry: EntryRef, now: Tick) -> Bool {
+        !entry.state.isTombstone && !entry.isAbsence && !entry.isDead(at: now) && !isCleared(entry)
+    }
+
     /// Returns a key's entry and counts a use, unless the entry is a tombstone, records an absent value, has expired or was cleared.
     @inline(__always)
     mutating func use(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> EntryRef? {
         let handle = find(id, key)
         guard handle != 0 else { return nil }
         let entry = entries[handle]
-        guard !entry.state.isTombstone, !entry.isAbsence, !entry.isDead(at: now), !isCleared(entry) else { return nil }
+        guard isReadable(entry, now: now) else { return nil }
         order.hit(handle, entries)
         return entry
     }
@@ -114,8 +105,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
             shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.addEviction()
         case .expired, .due: counts.expiries += 1
         case .collected: counts.collections += 1
-        case .cleared: counts.clearances += 1
-        case .discarded, .requested: break
+        case .cleared, .discarded, .requested: break
         }
         remove(handle, isInWheel: reason != .due && entry.state.expires)
     }
@@ -187,8 +177,6 @@ struct ShardCounts: Sendable {
     var evictions = 0
     var expiries = 0
     var collections = 0
-    var clearances = 0
-    var forgotten = ForgottenCounts()
     /// The number of entries, including tombstones.
     var entries = 0
     var tombstones = 0

@@ -11,7 +11,6 @@ struct SlotTable: ~Copyable {
     private let isHeldBits: UnsafeMutablePointer<UInt64>
     private let clocks: UnsafeMutablePointer<UInt64>
     private let origins: UnsafeMutablePointer<UInt32>
-    private(set) var heldCount = 0
 
     /// - Parameters:
     ///   - slots: A subrange of `0..<16_384` whose length is a multiple of 64.
@@ -40,12 +39,10 @@ struct SlotTable: ~Copyable {
         guard slots.contains(slot), !isHeld(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
         isHeldBits[word] = isHeldBits[word] | 1 << UInt64(slot & 63)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
-        heldCount += 1
     }
 
     mutating func adoptAll() {
         for word in 0..<slots.count / 64 { isHeldBits[word] = .max }
-        heldCount = slots.count
     }
 
     /// Releases a slot and resets its watermarks. The caller must already have removed its entries.
@@ -53,7 +50,6 @@ struct SlotTable: ~Copyable {
         guard isHeld(slot) else { return }
         let word = (slot - slots.lowerBound) >> 6
         isHeldBits[word] = isHeldBits[word] & ~(1 << UInt64(slot & 63))
-        heldCount -= 1
         let first = (slot - slots.lowerBound) << floorBits
         for position in first..<first + (1 << floorBits) {
             clocks[position] = 0
@@ -61,8 +57,8 @@ struct SlotTable: ~Copyable {
         }
     }
 
-    /// The number of held slots, recounted for the invariant check.
-    var heldRecount: Int { (0..<slots.count / 64).reduce(0) { $0 + isHeldBits[$1].nonzeroBitCount } }
+    /// The number of held slots.
+    var heldCount: Int { (0..<slots.count / 64).reduce(0) { $0 + isHeldBits[$1].nonzeroBitCount } }
 
     // MARK: Watermarks
 

@@ -108,18 +108,6 @@ package struct CacheUsage: Hashable, Sendable {
     }
 }
 
-/// Counts the writes whose result was ``WriteResult/forgotten`` since the store was created, by reason.
-package struct ForgottenCounts: Hashable, Sendable {
-    /// The key had no entry, and a watermark was at or above the write's stamp.
-    package var floor = 0
-    /// The key or the value was too long.
-    package var tooLarge = 0
-    /// The entry did not fit even after evicting everything possible.
-    package var noRoom = 0
-    /// The entry had already expired when it arrived.
-    package var expired = 0
-}
-
 /// The statistics of a store, for metrics. They are collected one shard at a time, so they are only exact if there are no writes.
 package struct StoreMemory: Hashable, Sendable {
     package var limit = 0
@@ -136,7 +124,4 @@ package struct StoreMemory: Hashable, Sendable {
     package var expiries = 0
     /// The number of tombstones that were dropped early because tombstones exceeded 5 % of the limit.
     package var collections = 0
-    /// The number of entries that were dropped because their cache was cleared or a tag was removed.
-    package var clearances = 0
-    package var forgotten = ForgottenCounts()
 }

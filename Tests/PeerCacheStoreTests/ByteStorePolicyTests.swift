@@ -75,7 +75,7 @@ import PeerCacheTestTraits
             #expect(subject.store.memory.counted <= 4 << 20)
         }
         #expect(subject.store.checkInvariants() == nil)
-        let policyBytes = subject.store.cells[0].lock.withLock { $0.order.heapCharge + $0.order.pages * Arena.pageCharge }
+        let policyBytes = subject.store.cells[0].withLock { $0.order.heapCharge + $0.order.pages * Arena.pageCharge }
         #expect(policyBytes > subject.store.memory.entries * 3, "\(policyBytes) bytes")
     }
 

@@ -39,7 +39,6 @@ import PeerCacheTestTraits
         #expect(fixture.apply(key, Fixture.stamp(4)) == .forgotten)
         #expect(fixture.guardStamp(key) == Fixture.stamp(5))
         #expect(fixture.apply(key, Fixture.stamp(6)) == .stored)
-        #expect(fixture.store.memory.forgotten.floor == 2)
     }
 
     @Test func writeThatIsNotStoredStillRemovesOldValue() throws {
@@ -56,8 +55,6 @@ import PeerCacheTestTraits
         #expect(fixture.apply(long, Fixture.stamp(9)) == .forgotten)
         #expect(fixture.guardStamp(long) == Fixture.stamp(9))
         #expect(fixture.apply(fixture.key(String(repeating: "k", count: 1024)), Fixture.stamp(10)) == .stored)
-        #expect(fixture.store.memory.forgotten.tooLarge == 2)
-        #expect(fixture.store.memory.forgotten.expired == 1)
     }
 
     @Test func mintReceivesLatestKnownStampAndLowerStampIsRejected() throws {

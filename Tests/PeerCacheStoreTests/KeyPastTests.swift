@@ -179,5 +179,5 @@ import PeerCacheTestTraits
 
 extension ByteStore {
     /// The bytes that the store uses to remember why entries were removed.
-    fileprivate var fateBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].lock.withLock { $0.order.fates.bytes } } }
+    fileprivate var fateBytes: Int { (0..<shardCount).reduce(0) { $0 + cells[$1].withLock { $0.order.fates.bytes } } }
 }

@@ -16,8 +16,6 @@ struct FrequencySketch: ~Copyable {
     private var halvingNext = 0
     private var halvingEnd = 0
 
-    init() {}
-
     var bytes: Int { table.bytes }
     var pieces: Int { table.wholePieces }
     /// Whether the sketch has no memory. Every frequency is 0 then.

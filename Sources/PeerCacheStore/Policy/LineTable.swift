@@ -22,8 +22,6 @@ struct LineTable: ~Copyable {
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?
     private var directoryBytes = 0
 
-    init() {}
-
     deinit { assert(bytes == 0, "LineTable was destroyed without releasing its memory") }
 
     /// Returns the line for a hash. The table must not be empty.
