@@ -94,9 +94,6 @@ struct NearShard {
         return nil
     }
 
-    /// Returns the position of a record that has this hash and is older than `stamp`.
-    func position(hash: UInt64, below stamp: Stamp) -> Int? { table.find(hash: hash, below: stamp) }
-
     func record(_ position: Int) -> NearRecord { NearRecord(table.record(position)) }
 
     /// - Parameter range: The index of the hash range within this shard.

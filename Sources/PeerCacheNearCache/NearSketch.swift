@@ -3,10 +3,8 @@
 /// This count-min sketch has sixteen 4-bit counters, or 8 bytes, for each record that fits the shard's table. A use increments four
 /// counters, which saturate at 15. After ten uses per record, all are halved, so that old popularity fades. The owner must deallocate it.
 struct NearSketch {
-    private var words: UnsafeMutableBufferPointer<UInt64>
+    private var words = Self.allocate(NearTable.slotsMin / 2)
     private var additions = 0
-
-    init(records: Int = NearTable.slotsMin / 2) { words = Self.allocate(records) }
 
     func deallocate() { words.deallocate() }
 

@@ -20,8 +20,8 @@ extension NearStore {
 
     private enum Attempt {
         case done(Insertion)
-        /// Room must be made by evicting from another shard.
-        case needsRoom
+        /// Room must be made by evicting from another shard. `frequency` is the estimated number of recent uses of the new key.
+        case needsRoom(frequency: UInt8)
     }
 
     /// Stores an object, and evicts other entries if necessary. An entry with the same stamp is replaced, because its expiry may differ.
@@ -44,40 +44,37 @@ extension NearStore {
         let charge = overflow ? Int.max : sum
         let key = Key(hash: hash, cache: cache, bytes: key)
         var out = NearRetired()
-        var result = Insertion.notStored
+        defer { retire(out) }
         // Other threads may take the room that was freed, so retry a bounded number of times.
         for round in 0..<4096 {
-            let (attempt, frequency) = attempt(
+            let attempt = attempt(
                 object, key, charge: charge, stamp: stamp, expires: expires, nowMilliseconds: nowMilliseconds, token: token,
                 isWrite: isWrite, isFirst: round == 0, out: &out)
-            if case .done(let insertion) = attempt {
-                result = insertion
-                break
+            switch attempt {
+            case .done(let insertion): return insertion
+            case .needsRoom(let frequency):
+                guard evictElsewhere(forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out) else { return .notStored }
             }
-            guard evictElsewhere(forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out) else { break }
         }
-        retire(out)
-        return result
+        return .notStored
     }
 
     private func attempt(
         _ object: AnyObject, _ key: Key, charge: Int, stamp: Stamp, expires: UInt64, nowMilliseconds: UInt64, token: Token?,
         isWrite: Bool, isFirst: Bool, out: inout NearRetired
-    ) -> (Attempt, frequency: UInt8) {
+    ) -> Attempt {
         let shard = shard(of: key.hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
         let watermark = shard.floor(range: floorRange(of: key.hash))
         guard token?.raises == watermark.raises || stamp >= watermark.stamp, stamp.clock > cacheFloor(key.cache),
             token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
-        else { return (.done(.superseded), 0) }
+        else { return .done(.superseded) }
         if let position = shard.position(hash: key.hash, cache: key.cache, key: key.bytes) {
-            guard stamp >= shard.record(position).stamp else { return (.done(.superseded), 0) }
+            guard stamp >= shard.record(position).stamp else { return .done(.superseded) }
             remove(position, from: shard, out: &out)
         }
-        guard expires > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isAllowed(charge) else {
-            return (.done(.notStored), 0)
-        }
+        guard expires > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isAllowed(charge) else { return .done(.notStored) }
         let use = isFirst ? shard.use(hash: key.hash) : shard.estimate(hash: key.hash)
         let frequency = isWrite ? .max : use
         for _ in 0..<Self.evictionsPerLock {
@@ -88,16 +85,16 @@ extension NearStore {
                 let before = out.records.count
                 shard.insert(record, out: &out)
                 for displaced in out.records[before...] { uncount(displaced) }
-                return (.done(.stored), frequency)
+                return .done(.stored)
             }
             guard isRich(shard) else { break }
             switch evict(from: shard, forUse: frequency, nowMilliseconds: nowMilliseconds, out: &out) {
             case .evicted: continue
-            case .rivalled: return (.done(.notStored), frequency)
-            case .empty: return (.needsRoom, frequency)
+            case .rivalled: return .done(.notStored)
+            case .empty: return .needsRoom(frequency: frequency)
             }
         }
-        return (.needsRoom, frequency)
+        return .needsRoom(frequency: frequency)
     }
 
     /// A snapshot of a key's invalidation state. An insertion uses it to detect invalidations that happened while a request was in flight.
@@ -141,11 +138,10 @@ extension NearStore {
         let shard = shard(of: hash)
         shard.lock.lock()
         shard.raiseFloor(range: floorRange(of: hash), to: stamp)
-        while let position = shard.position(hash: hash, below: stamp) { remove(position, from: shard, out: &out) }
+        while let position = shard.table.find(hash: hash, below: stamp) { remove(position, from: shard, out: &out) }
         shard.lock.unlock()
-        let dropped = out.records.count
         retire(out, mayWait: false)
-        return dropped
+        return out.records.count
     }
 }
 
