@@ -2,6 +2,12 @@ internal import Logging
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
+/// The error that is logged when discovery does not return in time.
+private struct DiscoveryTimeout: Error, CustomStringConvertible {
+    let limit: Duration
+    var description: String { "discovery timed out after \(limit)" }
+}
+
 /// Runs discovery, which finds the addresses of other peers.
 extension PeerTransport {
     /// Runs discovery on request, reloads renewed certificates and monitors file descriptors, until cancelled.
@@ -24,11 +30,15 @@ extension PeerTransport {
             } catch {
                 if Task.isCancelled { return }
                 let resolution = error as? AddressResolutionError, found = resolution?.found ?? []
+                let message: Logger.Message =
+                    if error is DiscoveryTimeout {
+                        "`discovery` timed out"
+                    } else {
+                        found.isEmpty ? "`discovery` found no addresses" : "`discovery` did not find all addresses"
+                    }
                 // Only the first of several consecutive failures is a warning.
                 configuration.logger.log(
-                    level: hasFailed ? .debug : .warning,
-                    found.isEmpty ? "`discovery` found no addresses" : "`discovery` did not find all addresses",
-                    metadata: [LogKey.error.rawValue: "\(error)"])
+                    level: hasFailed ? .debug : .warning, message, metadata: [LogKey.error.rawValue: "\(error)"])
                 hasFailed = true
                 await confirmAddress(discovered: found)
                 membership?.handle(resolution?.isNameUnknown == true ? .nameUnknown : .discovered(found, failed: true))
@@ -54,7 +64,8 @@ extension PeerTransport {
         }
         // The stream also ends without a result if this task is cancelled.
         for await result in results { return try result.get() }
-        throw CancellationError()
+        try Task.checkCancellation()
+        throw DiscoveryTimeout(limit: limit)
     }
 
     /// Runs discovery once before the peer joins. Returns the addresses that were found, even if some lookups failed.

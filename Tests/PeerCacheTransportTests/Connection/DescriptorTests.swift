@@ -60,19 +60,6 @@ import PeerCacheTestTraits
         try await group.shutdownGracefully()
     }
 
-    private struct LineRecorder: LogHandler {
-        let lines: Recorder<String>
-        var metadata: Logger.Metadata = [:]
-        var logLevel = Logger.Level.warning
-
-        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-            get { metadata[key] }
-            set { metadata[key] = newValue }
-        }
-
-        func log(event: LogEvent) { lines.append("\(event.message)") }
-    }
-
     #if os(Linux)
     /// An inherited socket would keep the port open after this process is killed.
     @Test func childProcessesInheritNoSocket() async throws {

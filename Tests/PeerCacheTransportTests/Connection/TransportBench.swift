@@ -132,3 +132,17 @@ func eventually(_ condition: () -> Bool) async throws -> Bool {
     }
     return condition()
 }
+
+/// A log handler that records the messages of warnings and errors.
+struct LineRecorder: LogHandler {
+    let lines: Recorder<String>
+    var metadata: Logger.Metadata = [:]
+    var logLevel = Logger.Level.warning
+
+    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+        get { metadata[key] }
+        set { metadata[key] = newValue }
+    }
+
+    func log(event: LogEvent) { lines.append("\(event.message)") }
+}

@@ -1,4 +1,5 @@
 import Foundation
+import Logging
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheTransport
@@ -44,7 +45,9 @@ import PeerCacheTestTraits
     @Test(arguments: [true, false]) func hangingDiscoveryTimesOutAndIsRetried(isCancellable: Bool) async throws {
         let asked = Lock(0), waiting = Lock<[CheckedContinuation<Void, Never>]>([])
         defer { for continuation in waiting.withLock({ $0 }) { continuation.resume() } }
+        let lines = Recorder<String>()
         let bench = try await TransportBench {
+            $0.logger = Logger(label: "test") { _ in LineRecorder(lines: lines) }
             $0.discoveryMax = .milliseconds(50)
             $0.gossip.resolveEveryAlone = .milliseconds(100)
             $0.discovery = {
@@ -55,6 +58,7 @@ import PeerCacheTestTraits
             }
         }
         #expect(try await eventually { asked.withLock { $0 } >= 2 })
+        #expect(try await eventually { lines.all.contains("`discovery` timed out") })
         await bench.stop()
     }
 
