@@ -27,8 +27,7 @@ package final class ChangeSignal: Sendable {
             var woken: [UnsafeContinuation<Void, Never>] = []
             for id in Array(state.waiters.keys) {
                 state.waiters[id]?.hasNews = true
-                if let continuation = state.waiters[id]?.continuation { woken.append(continuation) }
-                state.waiters[id]?.continuation = nil
+                if let continuation = state.waiters[id]?.continuation.take() { woken.append(continuation) }
             }
             return woken
         }
@@ -84,8 +83,7 @@ package final class ChangeSignal: Sendable {
     private func end(_ id: UInt64) {
         let continuation = state.withLock { state in
             state.waiters[id]?.isOver = true
-            defer { state.waiters[id]?.continuation = nil }
-            return state.waiters[id]?.continuation
+            return state.waiters[id]?.continuation.take()
         }
         continuation?.resume()
     }

@@ -127,13 +127,7 @@ extension PeerTransport {
     /// Returns whether the error is a resource shortage that prevents new connections, and if so logs a warning at most once a minute.
     private func noteShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
-        let now = ClusterClock.monotonicNanoseconds
-        let shouldWarn = state.withLock { state in
-            guard state.shortageNotedAt.map({ now - $0 >= 60_000_000_000 }) ?? true else { return false }
-            state.shortageNotedAt = now
-            return true
-        }
-        if shouldWarn { configuration.logger.warning("Cannot open more connections: \(shortage)") }
+        if shouldWarn(lastWarnedAt: \.shortageNotedAt) { configuration.logger.warning("Cannot open more connections: \(shortage)") }
         return true
     }
 

@@ -37,15 +37,19 @@ extension PeerTransport {
     private func conserveDescriptors() {
         state.withLock { $0.isNearDescriptorLimit = true }
         for connection in directory.everyConnection { connection.state.withLock { $0.direct = nil } }
-        let now = ClusterClock.monotonicNanoseconds
-        let shouldWarn = state.withLock { state in
-            if let last = state.descriptorWarningAt, now - last < Self.warningIntervalNanoseconds { return false }
-            state.descriptorWarningAt = now
-            return true
-        }
-        guard shouldWarn else { return }
+        guard shouldWarn(lastWarnedAt: \.descriptorWarningAt) else { return }
         configuration.logger.warning(
             "The process is close to its limit of open file descriptors and may crash if it reaches it; raise the limit (ulimit -n)",
             metadata: [LogKey.limit.rawValue: "\(FileDescriptors.limit ?? 0)"])
+    }
+
+    /// Limits a warning to once a minute. Returns whether it is due, and if so records the time.
+    func shouldWarn(lastWarnedAt: WritableKeyPath<State, Int64?>) -> Bool {
+        let now = ClusterClock.monotonicNanoseconds
+        return state.withLock { state in
+            if let last = state[keyPath: lastWarnedAt], now - last < Self.warningIntervalNanoseconds { return false }
+            state[keyPath: lastWarnedAt] = now
+            return true
+        }
     }
 }

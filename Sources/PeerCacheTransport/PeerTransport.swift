@@ -75,7 +75,7 @@ package final class PeerTransport: Sendable {
         var isHeard = false
     }
     let state = Lock(State())
-    let admission: HandshakeAdmission
+    let admission = HandshakeAdmission()
     let countsState = Lock(TransportCounts())
 
     package init(
@@ -89,7 +89,6 @@ package final class PeerTransport: Sendable {
         self.requestHandler = requestHandler
         self.onEvent = onEvent
         self.onEvidence = onEvidence
-        admission = HandshakeAdmission()
         (views, viewsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
         (resolutions, resolutionsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
         (timeLosses, timeLossesContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
@@ -98,16 +97,16 @@ package final class PeerTransport: Sendable {
     package var counts: TransportCounts { countsState.withLock { $0 } }
 
     /// The current member list, or `nil` before ``start()``.
-    package var view: MembershipView? { state.withLock { $0.membership }?.view }
+    package var view: MembershipView? { membership?.view }
 
     /// The local health score, from 0 (healthy) to 7. It rises when this peer misses responses, which extends its timeouts.
-    package var healthScore: Int { state.withLock { $0.membership }?.healthScore ?? 0 }
+    package var healthScore: Int { membership?.healthScore ?? 0 }
 
     /// The reason why this peer should not yet assume that it is alone, or `nil` if it knows other members or may assume so.
-    package var solitude: Solitude? { configuration.discovery == nil ? nil : state.withLock { $0.membership }?.solitude }
+    package var solitude: Solitude? { configuration.discovery == nil ? nil : membership?.solitude }
 
     /// Whether this peer may not have found its cluster yet.
-    package var isSearching: Bool { configuration.discovery != nil && state.withLock { $0.membership }?.isSearching == true }
+    package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
 
     // MARK: Lifetime
 
@@ -153,7 +152,7 @@ package final class PeerTransport: Sendable {
         let hasLoops = await membership?.finish(isLeaving: isLeaving) ?? true
         let (listener, children) = state.withLock { state in
             state.isStopped = true
-            return (state.listener, state.children.values.map { $0 })
+            return (state.listener, Array(state.children.values))
         }
         // Event loops that were shut down have already closed their channels, and would never complete this close.
         if hasLoops { try? await listener?.close() }

@@ -20,13 +20,7 @@ private final class Answer: Sendable {
 
     init(_ continuation: CheckedContinuation<Bool, Never>) { self.continuation = Lock(continuation) }
 
-    func give(_ hasRun: Bool) {
-        let continuation = continuation.withLock { continuation in
-            defer { continuation = nil }
-            return continuation
-        }
-        continuation?.resume(returning: hasRun)
-    }
+    func give(_ hasRun: Bool) { continuation.withLock { $0.take() }?.resume(returning: hasRun) }
 
     deinit { give(false) }
 }

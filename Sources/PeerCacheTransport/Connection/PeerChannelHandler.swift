@@ -87,12 +87,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     func channelReadComplete(context: ChannelHandlerContext) {
         requestsRead = 0
-        if case .open(let connection) = phase { connection.readEnded() }
+        connection?.readEnded()
         context.fireChannelReadComplete()
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        if case .open(let connection) = phase { connection.writabilityChanged() }
+        connection?.writabilityChanged()
         context.fireChannelWritabilityChanged()
     }
 
@@ -186,7 +186,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         switch message {
         case .hello: throw .misplacedHello
         case .request(let request): receive(request, connection)
-        case .unknownRequest(let id): if id != 0 { connection.respond(WireResponse(id: id, status: .unsupported)) }
+        case .unknownRequest(let id): reject(id, .unsupported, connection)
         case .response(let response): receive(response, connection)
         case .chunk(let id, let isResponse, let bytes): try receiveChunk(id, isResponse: isResponse, bytes, connection)
         case .taken(let chunks): connection.chunksTaken(chunks)
@@ -213,8 +213,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
             switch request.kind {
             // `read` and `store` carry an observer's gets and sets of strict caches.
             case .get, .getMany, .setMany, .fill, .set, .remove, .inspect, .readClock, .clearCache, .read, .store, .removeOlder, .look,
-                .change,
-                .keys, .introduce, .status, .outdate, .outdateBuckets, .everywhere, .removeTags:
+                .change, .keys,
+                .introduce, .status, .outdate, .outdateBuckets, .everywhere, .removeTags:
                 break
             case .lock, .unlock, .validate: break
             case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease, .noteReads: throw .forbidden

@@ -10,8 +10,6 @@ extension PeerConnection {
         state.withLock { $0.ending.hasSaidGoodbye && $0.ending.hasHeardGoodbye && !$0.ending.isFinal }
     }
 
-    var isClosed: Bool { state.withLock { $0.isClosed } }
-
     /// Whether the connection accepts new requests, which it does until it starts closing.
     package var takesCalls: Bool { state.withLock { !$0.isClosed && $0.ending.deadline == nil } }
 

@@ -14,7 +14,7 @@ package final class PeerConnection: Sendable {
 
     struct State {
         var gossip = GossipLane()
-        var frames = OutboundFrames()
+        var frames: OutboundFrames
         var table: RequestTable<PendingCall>
         var large = Deque<LargeValue>()
         /// Whether the last chunk sent belonged to a response.
@@ -97,9 +97,9 @@ package final class PeerConnection: Sendable {
         self.limits = limits
         state = Lock(
             State(
-                table: RequestTable(countMax: limits.requestsMax), direct: direct,
+                frames: OutboundFrames(hasLegacyTags: record.hasLegacyTags), table: RequestTable(countMax: limits.requestsMax),
+                direct: direct,
                 heardNanoseconds: ClusterClock.monotonicNanoseconds))
-        if record.hasLegacyTags { state.withLock { $0.frames = OutboundFrames(hasLegacyTags: true) } }
     }
 
     /// Whether the traffic is unencrypted, so that it can be read on the network.

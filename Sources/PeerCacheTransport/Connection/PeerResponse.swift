@@ -26,9 +26,6 @@ package struct PeerResponse: Sendable {
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
     package var near: UInt64 = 0
-    /// See ``WireResponse``.
-    package var turn: UInt64 { near }
-    package var isUnsure: Bool { near != 0 }
     /// The responding peer has replicated all its writes up to this clock reading.
     package var copiedThrough: UInt64 = 0
     /// See ``WireResponse``.

@@ -49,10 +49,7 @@ package struct RequestTable<Waiter> {
     }
 
     /// Whether a request with this ID is in flight. O(1).
-    package func isWaiting(_ id: UInt64) -> Bool {
-        guard let index = index(of: id), case .waiting = entries[index].state else { return false }
-        return true
-    }
+    package func isWaiting(_ id: UInt64) -> Bool { index(of: id) != nil }
 
     /// Removes and returns the request's waiter, or returns `nil` if the ID is stale, unknown or already completed.
     package mutating func take(_ id: UInt64) -> Waiter? {
@@ -104,6 +101,7 @@ package struct RequestTable<Waiter> {
         count -= 1
     }
 
+    /// Returns the index of a request that is in flight.
     private func index(of id: UInt64) -> Int? {
         let index = Int(id & 0xFFFF_FFFF) - 1
         guard entries.indices.contains(index), entries[index].generation == UInt32(id >> 32) else { return nil }

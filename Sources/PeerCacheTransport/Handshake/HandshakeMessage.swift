@@ -84,7 +84,6 @@ struct HelloMessage: Sendable {
     var nonce: ArraySlice<UInt8> { bytes[32..<64] }
     var publicKey: ArraySlice<UInt8> { bytes[64..<96] }
     var id: PeerID { bytes.peerID(at: 96) }
-    var expected: PeerID { bytes.peerID(at: 112) }
 }
 
 /// The second handshake message, which the listener sends. It has 128 bytes and big-endian integers. The fields and their sizes are:

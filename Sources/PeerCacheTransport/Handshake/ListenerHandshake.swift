@@ -36,11 +36,8 @@ package struct ListenerHandshake: Sendable {
     /// limiter, so that clients that do not know the key ID cannot exhaust it.
     /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
-        switch screen(bytes) {
-        case .success: nil
-        case .failure(.refused(let reason)): .refuse(AnswerMessage(refusal: reason).bytes, reason)
-        case .failure(let error): .close(error)
-        }
+        guard case .failure(let error) = screen(bytes) else { return nil }
+        return Self.rejection(for: error)
     }
 
     /// Answers a hello. A second call returns `.close`.
@@ -52,23 +49,19 @@ package struct ListenerHandshake: Sendable {
             return .close(.outOfOrder)
         }
         state = .ended
-        switch screen(bytes) {
-        case .failure(.refused(let reason)): return .refuse(AnswerMessage(refusal: reason).bytes, reason)
-        case .failure(let error): return .close(error)
-        case .success(let screened):
-            do { return .answer(try answer(screened)) } catch { return .close(error) }
-        }
+        do { return .answer(try answer(screen(bytes).get())) } catch { return Self.rejection(for: error) }
+    }
+
+    private static func rejection(for error: HandshakeError) -> ListenerStep {
+        if case .refused(let reason) = error { .refuse(AnswerMessage(refusal: reason).bytes, reason) } else { .close(error) }
     }
 
     /// Verifies the dialer's MAC. A second call throws `.outOfOrder`.
     /// - Parameter bytes: The 32 bytes received.
     /// - Throws: ``HandshakeError``, after which the caller must close the connection without sending anything.
     package mutating func handle(finish bytes: [UInt8]) throws(HandshakeError) -> HandshakeResult {
-        guard case .waitingForFinish(let schedule, let mac, let result) = state else {
-            state = .ended
-            throw .outOfOrder
-        }
-        state = .ended
+        defer { state = .ended }
+        guard case .waitingForFinish(let schedule, let mac, let result) = state else { throw .outOfOrder }
         guard bytes.count == HandshakeSize.finish else { throw .malformed }
         let isProved = schedule.map { $0.isDialerMAC(bytes, after: mac) } ?? bytes.isZero
         guard isProved else { throw .wrongProof }
