@@ -8,6 +8,7 @@ package struct Slot: Hashable, Comparable, Sendable {
 
     /// Creates the slot of a key, from the top 14 bits of its hash.
     @inlinable package init(hash: UInt64) { index = Int(truncatingIfNeeded: hash >> (64 - UInt64(Self.bits))) }
+    @inlinable package init(containing bucket: BucketIndex) { index = bucket.slot }
 
     @inlinable package init?(index: Int) {
         guard index >= 0, index < Self.count else { return nil }

@@ -2,7 +2,7 @@
 ///
 /// Keys and values are in separate arrays, so `values` needs no copy. A lookup takes O(log n), and an insertion or removal O(n).
 @usableFromInline
-package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
+package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence, Sendable {
     @usableFromInline var keyStorage: [Key] = []
     @usableFromInline var valueStorage: [Value] = []
 
@@ -13,11 +13,10 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
     @inlinable package var count: Int { keyStorage.count }
     @inlinable package var isEmpty: Bool { keyStorage.isEmpty }
 
+    @inlinable package func makeIterator() -> Zip2Sequence<[Key], [Value]>.Iterator { zip(keyStorage, valueStorage).makeIterator() }
+
     @inlinable package subscript(_ key: Key) -> Value? {
-        get {
-            let index = position(of: key)
-            return index < keyStorage.count && keyStorage[index] == key ? valueStorage[index] : nil
-        }
+        get { index(of: key).map { valueStorage[$0] } }
         set {
             let index = position(of: key)
             let exists = index < keyStorage.count && keyStorage[index] == key
@@ -43,14 +42,15 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
     /// Changes a key's value in place, without copying it. Returns `nil` if the key is missing.
     @discardableResult
     @inlinable package mutating func change<Result>(_ key: Key, _ body: (inout Value) -> Result) -> Result? {
-        let index = position(of: key)
-        guard index < keyStorage.count, keyStorage[index] == key else { return nil }
+        guard let index = index(of: key) else { return nil }
         return body(&valueStorage[index])
     }
 
-    @inlinable package func contains(_ key: Key) -> Bool {
+    @inlinable package func contains(_ key: Key) -> Bool { index(of: key) != nil }
+
+    @inlinable func index(of key: Key) -> Int? {
         let index = position(of: key)
-        return index < keyStorage.count && keyStorage[index] == key
+        return index < keyStorage.count && keyStorage[index] == key ? index : nil
     }
 
     /// Changes every value in place, in key order.
