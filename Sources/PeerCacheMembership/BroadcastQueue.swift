@@ -13,8 +13,7 @@ struct BroadcastQueue: Sendable {
         var id: PeerID
 
         static func < (left: Rank, right: Rank) -> Bool {
-            if left.sends != right.sends { return left.sends < right.sends }
-            return left.gravity != right.gravity ? left.gravity < right.gravity : left.id < right.id
+            (left.sends, left.gravity, left.id) < (right.sends, right.gravity, right.id)
         }
     }
     private var items = SortedMap<PeerID, Item>()

@@ -20,8 +20,7 @@ extension GossipMachine {
     mutating func mayWarn(_ warning: Warning) -> Bool {
         if hasWarned(warning) { return false }
         if warnings.count >= Self.warningsMax {
-            let now = now, every = configuration.warningEvery
-            warnings.removeAll { _, at in now - at >= every }
+            warnings.removeAll { _, at in now - at >= configuration.warningEvery }
             if warnings.count >= Self.warningsMax { return false }
         }
         warnings[warning] = now

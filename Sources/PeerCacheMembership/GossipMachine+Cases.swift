@@ -29,14 +29,11 @@ extension GossipMachine {
 
     // MARK: Opening
 
-    /// Opens a crash vote because a connection closed without a goodbye. The closure itself does not count as a vote.
-    mutating func broke(_ member: Member) {
-        if cases[member.record.id] == nil { openCase(about: member) }
-    }
-
-    /// Returns `false` without opening a crash vote if the member is not placed, was cleared recently, or `casesMax` has been reached.
-    @discardableResult private mutating func openCase(about member: Member) -> Bool {
+    /// Opens a crash vote unless one is already open, and returns whether one is open now. No vote is opened if the member is not placed,
+    /// was cleared recently, or `casesMax` has been reached.
+    @discardableResult mutating func openCase(about member: Member) -> Bool {
         let peer = member.record.id
+        if cases.contains(peer) { return true }
         guard !configuration.isObserver, member.status.isPlaced, rests[peer] == nil else { return false }
         guard cases.count < configuration.casesMax else {
             trace(.casesFull(peer))
@@ -52,8 +49,7 @@ extension GossipMachine {
         for open in links[peer]?.open ?? [] { send(request, to: peer, on: open.id) }
         after(Self.caseLimit, .caseReview(peer, generation: new.generation))
         guard isWatched else { return true }
-        let accused = cases.keys
-        for other in randomMembers(Self.selfCheckMembers, except: accused) { post(request, to: other) }
+        for other in randomMembers(Self.selfCheckMembers, except: cases.keys) { post(request, to: other) }
         after(random.duration(upTo: configuration.redialJitter), .caseDial(peer, generation: new.generation))
         return true
     }
@@ -71,9 +67,7 @@ extension GossipMachine {
 
     /// Records that a dial to the member was refused, or that another cluster responded at its address.
     mutating func rejected(_ peer: PeerID) {
-        guard let member = members[peer], member.status.isPlaced else { return }
-        if cases[peer] == nil, !openCase(about: member) { return }
-        let now = now
+        guard let member = members[peer], member.status.isPlaced, openCase(about: member) else { return }
         let isFirst = cases.change(peer) { current in
             current.rejections += 1
             if current.firstRejection == nil { current.firstRejection = now }
@@ -151,7 +145,6 @@ extension GossipMachine {
             now >= votesAt
         else { return }
         if let last = current.votes[me.id], now - last < Self.voteAgainAfter { return }
-        let now = now
         cases.change(peer) { $0.votes[me.id] = now }
         trace(.voted(peer))
         tell(.vote, about: peer, current.incarnation)
@@ -184,8 +177,8 @@ extension GossipMachine {
             rests[subject] = now + configuration.objectionRest
             if cases[subject] != nil { closeCase(subject) }
         case .accuse, .vote:
-            if cases[subject] == nil, !openCase(about: member) { return }
-            let now = now, isVote = accusation.step == .vote
+            guard openCase(about: member) else { return }
+            let isVote = accusation.step == .vote
             cases.change(subject) { current in
                 current.isPublic = true
                 if isVote { current.votes[peer] = now }

@@ -31,8 +31,8 @@ extension GossipMachine {
         change(&changed)
         guard changed != me else { return }
         // The incarnation cannot go any higher. A peer that has changed its record four billion times needs a new ID.
-        guard changed.incarnation < .max else { return effects.append(.trace(.recordRefused(me.id, .identity))) }
-        if let problem = changed.problem { return effects.append(.trace(.recordRefused(me.id, problem))) }
+        guard changed.incarnation < .max else { return trace(.recordRefused(me.id, .identity)) }
+        if let problem = changed.problem { return trace(.recordRefused(me.id, problem)) }
         changed.hlc = max(now.hlc, me.hlc &+ 1)
         me = changed
         raiseIncarnation(above: me.incarnation, withRecord: true)

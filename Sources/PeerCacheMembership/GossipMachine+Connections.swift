@@ -38,10 +38,7 @@ extension GossipMachine {
             return effects.append(.close(id, .replaced))
         }
         let isFirst = add(id, of: peer)
-        if !hadContact {
-            hadContact = true
-            contactAt = now
-        }
+        if !hadContact { contactAt = now }
         greet(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
         // The records differ at the same incarnation, so another process uses or used this ID. Send the peer that process's record.
         if member.record.incarnation == record.incarnation, !member.record.saysTheSame(as: record) || member.record.hlc != record.hlc {
@@ -104,7 +101,9 @@ extension GossipMachine {
         if case .closedByPeer(.leaving) = outcome { return declareLeft(member) }
         var wait = random.duration(upTo: configuration.redialJitter)
         switch outcome {
-        case .resetByPeer, .closedByPeer(nil): broke(member)
+        case .resetByPeer, .closedByPeer(nil):
+            // A connection that closes without a goodbye opens a crash vote, but does not count as a vote itself.
+            openCase(about: member)
         case .timedOut:
             probeOutOfTurn(peer)
             wait += link.backoff
@@ -125,7 +124,7 @@ extension GossipMachine {
 
     /// Returns the reconnect delay after a protocol error. The delay doubles each time, because the error is likely to recur.
     private mutating func pauseAfterFault(of peer: PeerID) -> Duration {
-        let now = now, longest = configuration.foreignRest
+        let longest = configuration.foreignRest
         return links.change(peer) { link in
             let isRepeated = link.faultAt.map { now - $0 < longest * 2 } ?? false
             link.faultPause = isRepeated ? min(longest, link.faultPause * 2) : Self.pauseAfterGoodbye
@@ -188,7 +187,7 @@ extension GossipMachine {
     }
 
     /// Whether the member sent a frame very recently. If so, a report of its death is either wrong or will soon be confirmed locally.
-    func isFresh(_ peer: PeerID) -> Bool { links[peer]?.isHeard(within: configuration.freshFor, of: now) ?? false }
+    func isFresh(_ peer: PeerID) -> Bool { links[peer]?.open.contains { now - $0.heardAt < configuration.freshFor } ?? false }
 
     func newLink() -> Link { Link(heardAt: now, backoff: configuration.backoffMin) }
 
@@ -212,7 +211,7 @@ extension GossipMachine {
 
     /// Closes idle connections that are not required. Called periodically. O(members).
     mutating func closeIdle() {
-        for (peer, link) in zip(links.keys, links.values) where !link.open.isEmpty {
+        for (peer, link) in links where !link.open.isEmpty {
             let isPresent = members[peer]?.status.isPresent == true
             let limit = isPresent ? configuration.idleAfter : Duration.seconds(10)
             guard !isPresent || !keepsConnection(to: peer), now - link.heardAt > limit else { continue }

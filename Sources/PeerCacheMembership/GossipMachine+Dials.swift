@@ -158,7 +158,7 @@ extension GossipMachine {
 
     private func nextPlace() -> PeerAddress? {
         var best: (at: Instant, rank: UInt64, address: PeerAddress)?
-        for (address, seed) in zip(places.keys, places.values) where !seed.isKnown && !seed.isDialling && canDial(address) {
+        for (address, seed) in places where !seed.isKnown && !seed.isDialling && canDial(address) {
             let at = max(seed.dialAt, now)
             if let best, best.at < at || best.at == at && best.rank <= seed.rank { continue }
             best = (at, seed.rank, address)

@@ -45,7 +45,7 @@ extension GossipMachine {
             }
             resolved[address] = places[address] ?? newPlace(at: address)
         }
-        if dropped > 0 { effects.append(.trace(.candidatesDropped(dropped))) }
+        if dropped > 0 { trace(.candidatesDropped(dropped)) }
         guard !resolved.isEmpty else { return }
         places = resolved
         refreshPlaces()
@@ -65,7 +65,6 @@ extension GossipMachine {
         guard !places.isEmpty else { return }
         var taken = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
         for member in members.values where member.status.isPresent { taken.insert(member.record.address) }
-        let members = members
         places.updateAll { address, seed in
             seed.isKnown = taken.contains(address) || seed.answered.flatMap { members[$0]?.status.isPresent } ?? false
         }

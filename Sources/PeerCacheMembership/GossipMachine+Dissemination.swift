@@ -30,7 +30,7 @@ extension GossipMachine {
     /// Sends the updates that are due and schedules the rest. Called after each input.
     mutating func planSends() {
         // There are no other members to send the updates to.
-        if members.count - departedCount <= 1, !queue.isEmpty { queue = BroadcastQueue() }
+        if presentCount <= 1, !queue.isEmpty { queue = BroadcastQueue() }
         if queue.isEmpty {
             (gossipAt, flushAt, secondFlushAt, isUrgent) = (nil, nil, nil, false)
             return
@@ -44,7 +44,7 @@ extension GossipMachine {
         guard let due = gossipAt else { return gossipAt = now + configuration.gossipEvery }
         guard due <= now else { return }
         gossipAt = queue.isEmpty ? nil : now + configuration.gossipEvery
-        sendClaims(to: randomMembers(configuration.gossipMembers, except: []), bytes: configuration.roundBytesMax)
+        sendClaims(to: randomMembers(configuration.gossipMembers), bytes: configuration.roundBytesMax)
     }
 
     /// Returns the earliest time for the next flush. Flushes are at least 20 ms apart, and limited to 10 per second on average.
@@ -62,7 +62,7 @@ extension GossipMachine {
         (flushAt, isUrgent) = (nil, false)
         flushTokens = max(0, flushTokens - 1)
         lastFlushAt = now
-        lastFlushedTo = randomMembers(Self.flushMembers, except: [])
+        lastFlushedTo = randomMembers(Self.flushMembers)
         secondFlushAt = now + Self.secondFlushAfter
         sendClaims(to: lastFlushedTo, bytes: configuration.claimBytesMax)
     }
@@ -78,7 +78,7 @@ extension GossipMachine {
     mutating func tellAll(_ id: PeerID) {
         guard let member = members[id] else { return }
         let updates = [MemberClaim(member, withRecord: true)]
-        for (peer, link) in zip(links.keys, links.values) where peer != id {
+        for (peer, link) in links where peer != id {
             if let connection = preferred(link) { send(.claims(placement: digest, updates), to: peer, on: connection) }
         }
     }
@@ -88,7 +88,7 @@ extension GossipMachine {
     /// Returns up to `count` distinct random members other than this peer. They are sampled from `links`, which contains mostly present
     /// members, because after many restarts most table entries are departed members.
     mutating func randomMembers(
-        _ count: Int, except excluded: [PeerID], where isEligible: (Member) -> Bool = { $0.status.isPresent }
+        _ count: Int, except excluded: [PeerID] = [], where isEligible: (Member) -> Bool = { $0.status.isPresent }
     ) -> [PeerID] {
         let ids = links.keys
         guard count > 0, !ids.isEmpty else { return [] }

@@ -65,20 +65,22 @@ extension GossipMachine {
                 // Fetch the record of the process that seems to share this peer's ID, to learn its address.
                 if update.record == nil, update.status != .left, isOfTwin(update), maySeekTwin { missing.append(me.id) }
                 if hearOfMyself(update) { isAccused = true }
-            } else if let record = update.record {
-                merge(
-                    Member(record, status: update.status, cause: update.cause, since: update.since), .news(sender, accuser: update.accuser))
-            } else if let known = members[update.id], known.record.hlc == update.content {
-                var record = known.record
-                record.incarnation = update.incarnation
-                merge(
-                    Member(record, status: update.status, cause: update.cause, since: update.since), .news(sender, accuser: update.accuser))
+            } else if let record = update.record ?? knownRecord(for: update) {
+                let member = Member(record, status: update.status, cause: update.cause, since: update.since)
+                merge(member, .news(sender, accuser: update.accuser))
             } else if isNews(update), missing.count < Self.fetchesPerMessage {
                 missing.append(update.id)
             }
         }
         if !missing.isEmpty { send(.fetch(missing), to: sender, on: connection) }
         return isAccused
+    }
+
+    /// Returns the record that an update refers to, at the update's incarnation, if the member table has that version of it.
+    private func knownRecord(for update: MemberClaim) -> MemberRecord? {
+        guard var record = members[update.id]?.record, record.hlc == update.content else { return nil }
+        record.incarnation = update.incarnation
+        return record
     }
 
     private func isNews(_ update: MemberClaim) -> Bool {
@@ -130,22 +132,20 @@ extension GossipMachine {
     }
 
     /// Applies a death report after the member has failed to respond to its challenges.
-    mutating func apply(_ report: Member, accuser: UInt32) {
+    mutating func apply(_ report: Member) {
         guard let local = members[report.record.id] else { return }
         let result = local.joined(with: report)
-        if result != local { adopt(result, over: local, .news(me.id, accuser: accuser)) }
+        if result != local { adopt(result, over: local, .news(me.id, accuser: 0)) }
     }
 
     private mutating func adopt(_ result: Member, over local: Member?, _ source: Source) {
         let id = result.record.id
         put(result, over: local)
-        var accuser: UInt32 = 0
-        if case .news(_, let other) = source { accuser = other }
+        let accuser: UInt32 = if case .news(_, let accuser) = source { accuser } else { 0 }
         if result.status == .suspect, !configuration.isObserver { heardSuspicion(of: id, result.record.incarnation, by: accuser) }
         if case .table = source, !spreadsTables { return }
         let isNew = local?.record.hlc != result.record.hlc
-        var isFirstHand = false
-        if case .firstHand = source { isFirstHand = true }
+        let isFirstHand = if case .firstHand = source { true } else { false }
         let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
         spread(id, withRecord: isNew || local?.status.isPresent != true && result.status.isPresent, accuser: accuser, urgently: isUrgent)
     }
@@ -177,7 +177,7 @@ extension GossipMachine {
             forget(oldest)
             return true
         }
-        effects.append(.trace(.tableFull(newcomer.record.id)))
+        trace(.tableFull(newcomer.record.id))
         return false
     }
 }

@@ -43,14 +43,13 @@ extension GossipMachine {
     /// peer. Connections that were just closed locally still count, because the other side may not know about that yet.
     private mutating func note(_ peer: PeerID, heardOn connection: ConnectionID) -> Bool {
         guard connections[connection] == peer || closed.contains(where: { $0.id == connection && $0.peer == peer }) else { return false }
-        let now = now, backoff = configuration.backoffMin
         let isKnown: Void? = links.change(peer) { link in
             for index in link.open.indices where link.open[index].id == connection {
                 link.open[index].heardAt = now
                 link.open[index].askedAt = nil
             }
             link.heardAt = now
-            link.backoff = backoff
+            link.backoff = configuration.backoffMin
         }
         if isKnown == nil { return false }
         noteContact(with: peer)
@@ -69,7 +68,6 @@ extension GossipMachine {
     private mutating func remind(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let link = links[peer] else { return }
         if let last = link.toldAt, now - last < Self.tellEvery { return }
-        let now = now
         links.change(peer) { $0.toldAt = now }
         send(.claims(placement: digest, [MemberClaim(member, withRecord: false)]), to: peer, on: connection)
     }

@@ -23,7 +23,7 @@ extension GossipMachine {
     /// Sends a summary of the whole table if the digests differ. An observer has nothing to contribute, and fetches the records it lacks.
     private mutating func compare(_ remote: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
         if remote.cutoff != departedCutoff {
-            return send(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: observer, on: connection)
+            return send(.digest(tableDigest), to: observer, on: connection)
         }
         if remote.low == digest, remote.high == secondSum { return }
         sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)

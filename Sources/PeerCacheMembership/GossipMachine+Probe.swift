@@ -6,7 +6,7 @@ extension GossipMachine {
 
     /// The probe period, extended for poor local health and for a slow network.
     private var period: Duration {
-        let usual = configuration.period * (1 + healthScore), wanted = relaysAt, planned = scaled(configuration.relaysAt)
+        let usual = scaled(configuration.period), wanted = relaysAt, planned = scaled(configuration.relaysAt)
         if wanted <= planned { return usual }
         return usual * (wanted.nanosecondsSaturating / 1_000) / max(1, planned.nanosecondsSaturating / 1_000)
     }
@@ -41,14 +41,14 @@ extension GossipMachine {
     }
 
     /// Returns the members to probe: all others, or only those that this peer watches if the cluster is large.
-    private mutating func probed() -> [PeerID] {
-        if members.count - departedCount > configuration.fullMeshMax { return watchedByMe() }
+    private func probed() -> [PeerID] {
+        if presentCount > configuration.fullMeshMax { return watchedByMe() }
         return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
     }
 
     /// Inserts a new member at a random position in the rest of the probe round.
     mutating func addToLap(_ id: PeerID) {
-        guard members.count - departedCount <= configuration.fullMeshMax, !configuration.isObserver else { return }
+        guard presentCount <= configuration.fullMeshMax, !configuration.isObserver else { return }
         let left = lap.count - lapPosition
         lap.insert(id, at: lapPosition + random.below(left + 1))
     }

@@ -19,7 +19,7 @@ extension GossipMachine {
     /// `nil` if other members are known or discovery shows that there are none. Only meaningful with discovery. O(members + addresses).
     package var solitude: Solitude? {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
-        for (address, entry) in zip(foreign.keys, foreign.values) where places.contains(address) && isFresh(entry) {
+        for (address, entry) in foreign where places.contains(address) && isFresh(entry) {
             switch entry.reason {
             case .cluster, .secret, .clock, .region, .http, .encryption, .certificate: return .foreign(address, entry.reason)
             // A version mismatch is normal during a rolling deploy, which waits for this peer to become ready.

@@ -19,7 +19,7 @@ extension GossipMachine {
         case .left, .dead: return
         }
         if let verdict { links.change(peer) { $0.suspicion?.verdict = verdict } }
-        startPushing(peer)
+        if let suspicion = links[peer]?.suspicion, suspicion.pushes == 0 { push(peer, suspicion.generation) }
     }
 
     mutating func startSuspicion(of peer: PeerID, incarnation: UInt32, accuser: UInt32) {
@@ -72,11 +72,6 @@ extension GossipMachine {
 
     // MARK: Challenges
 
-    private mutating func startPushing(_ peer: PeerID) {
-        guard let suspicion = links[peer]?.suspicion, suspicion.pushes == 0 else { return }
-        push(peer, suspicion.generation)
-    }
-
     mutating func push(_ peer: PeerID, _ generation: UInt64) {
         guard let suspicion = links[peer]?.suspicion, suspicion.generation == generation, case .running = suspicion.phase,
             suspicion.pushes < configuration.pushesMax
@@ -104,7 +99,7 @@ extension GossipMachine {
             if now < judgesAt { return timers.add(.challenge(peer, generation: generation), at: judgesAt.nanoseconds) }
             links.change(peer) { $0.suspicion = nil }
             guard let report else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
-            return apply(report, accuser: 0)
+            return apply(report)
         }
         links.change(peer) { $0.suspicion?.challenges += 1 }
         challenge(peer)
@@ -153,7 +148,7 @@ extension GossipMachine {
         guard let link = links[peer] else { return }
         if case .verifying(_?)? = link.suspicion?.phase { return }
         trace(.verdictChallenged(peer, by: sender))
-        var suspicion = link.suspicion ?? newDoubt(of: report)
+        var suspicion = link.suspicion ?? Suspicion(incarnation: report.record.incarnation, startedAt: now)
         suspicion.phase = .verifying(verdict: report)
         startVerifying(peer, suspicion)
     }
@@ -163,15 +158,10 @@ extension GossipMachine {
     mutating func doubt(_ member: Member, replacedBy successor: PeerID) {
         let peer = member.record.id
         guard let link = links[peer], link.suspicion?.successor == nil else { return }
-        var suspicion = link.suspicion ?? newDoubt(of: member)
+        var suspicion = link.suspicion ?? Suspicion(incarnation: member.record.incarnation, startedAt: now)
         suspicion.successor = successor
         if case .running = suspicion.phase { suspicion.phase = .verifying(verdict: nil) }
         startVerifying(peer, suspicion)
-    }
-
-    /// Returns a suspicion with no timeout, for starting the final challenges immediately.
-    private func newDoubt(of member: Member) -> Suspicion {
-        Suspicion(incarnation: member.record.incarnation, startedAt: now, accusers: [], shortest: .zero, longest: .zero, generation: 0)
     }
 
     /// Ends the suspicion because the member responded. Its status in the table stays unchanged until its refutation arrives.

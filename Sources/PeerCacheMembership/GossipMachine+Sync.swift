@@ -22,11 +22,13 @@ extension GossipMachine {
     static let everyRange = [Bool](repeating: true, count: ranges)
     private static let commandEvery = Duration.milliseconds(200)
 
+    var tableDigest: TableDigest { TableDigest(low: digest, high: secondSum, cutoff: departedCutoff) }
+
     // MARK: Starting
 
     mutating func syncWithSomebody() {
         syncAt = now + random.around(configuration.syncEvery)
-        if let peer = randomMembers(1, except: []).first { sendDigest(to: peer) }
+        if let peer = randomMembers(1).first { sendDigest(to: peer) }
     }
 
     /// Starts a rate-limited full sync for `Command.sync`, which the cache issues after a `notOwner` response.
@@ -37,9 +39,8 @@ extension GossipMachine {
     }
 
     mutating func sendDigest(to peer: PeerID) {
-        let now = now
         guard links.change(peer, { $0.syncedAt = now }) != nil else { return }
-        post(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: peer)
+        post(.digest(tableDigest), to: peer)
     }
 
     // MARK: Comparing
@@ -50,7 +51,7 @@ extension GossipMachine {
         if remote.cutoff < departedCutoff {
             // The peer still has members that we have purged. Reply with our higher cutoff, which it will use, so this cannot loop.
             if remote.low == digest, remote.high == secondSum { return }
-            return send(.digest(TableDigest(low: digest, high: secondSum, cutoff: departedCutoff)), to: peer, on: connection)
+            return send(.digest(tableDigest), to: peer, on: connection)
         }
         var (low, high) = (digest, secondSum)
         if remote.cutoff > departedCutoff {
@@ -213,8 +214,5 @@ extension GossipMachine {
     /// Abandons the syncs on a closed connection, because their responses will never arrive.
     mutating func dropSyncs(on connection: ConnectionID) { syncs.removeAll { $0.connection == connection } }
 
-    mutating func dropOldSyncs() {
-        let now = now
-        syncs.removeAll { now - $0.movedAt > Self.sessionLimit }
-    }
+    mutating func dropOldSyncs() { syncs.removeAll { now - $0.movedAt > Self.sessionLimit } }
 }

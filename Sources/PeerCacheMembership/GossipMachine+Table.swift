@@ -106,9 +106,8 @@ extension GossipMachine {
         }
         placesChanged = false
         guard tableChanged else { return }
-        tableChanged = false
         version += 1
-        let limit = max(configuration.departedMax, 4 * (members.count - departedCount))
+        let limit = max(configuration.departedMax, 4 * presentCount)
         if departedCount > limit { for member in departed().prefix(departedCount - limit) { forget(member) } }
         tableChanged = false
         if digest != announcedDigest {
@@ -126,12 +125,8 @@ extension GossipMachine {
     /// Returns the first of ``departed()`` in one pass without copying, because it is called for every member that joins a full table.
     func oldestDeparted() -> Member? {
         if departedCount == 0 { return nil }
-        var oldest: (since: UInt64, index: Int)?
-        for index in members.keys.indices where !members.values[index].status.isPresent && members.keys[index] != me.id {
-            let since = members.values[index].since
-            if oldest.map({ since < $0.since }) ?? true { oldest = (since, index) }
-        }
-        return oldest.map { members.values[$0.index] }
+        let departed = members.keys.indices.lazy.filter { !members.values[$0].status.isPresent && members.keys[$0] != me.id }
+        return departed.min { members.values[$0].since < members.values[$1].since }.map { members.values[$0] }
     }
 
     /// Purges a departed member because of its age or for lack of space. Advances the cutoff, so that other peers do not add it back.

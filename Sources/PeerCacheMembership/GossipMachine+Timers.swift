@@ -84,13 +84,12 @@ extension GossipMachine {
         votesAt = now + .seconds(1)
         guard lateness > .seconds(2) else { return }
         judgesAt = now + .seconds(1)
-        if let peer = randomMembers(1, except: []).first { sendDigest(to: peer) }
+        if let peer = randomMembers(1).first { sendDigest(to: peer) }
     }
 
     // MARK: Periodic maintenance
 
     mutating func keepHouse() {
-        let now = now
         if configuration.isObserver { return dropOldSyncs() }
         moveCutoff()
         refreshWatched()

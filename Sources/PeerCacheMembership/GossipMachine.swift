@@ -23,6 +23,7 @@ package struct GossipMachine: Sendable {
     var placedCount = 1
     var suspectCount = 0
     var departedCount = 0
+    var presentCount: Int { members.count - departedCount }
     /// The total number of placed members that have died. `deaths` holds those that died in the last minute and have not returned, each
     /// with the value of this counter at its death.
     var deathCount = 0
@@ -76,7 +77,7 @@ package struct GossipMachine: Sendable {
     var foreign = SortedMap<PeerAddress, ForeignPlace>()
     /// The addresses at which a dial reached this process, and when each may be dialled again. At most `ownAddressesMax` entries.
     var ownAddresses = SortedMap<PeerAddress, Instant>()
-    var hadContact = false
+    var hadContact: Bool { contactAt != nil }
     /// Whether a discovery lookup has ever succeeded.
     var hasDiscovered = false
     /// When discovery first responded. A response that the names do not exist counts too, but a later failure resets it.

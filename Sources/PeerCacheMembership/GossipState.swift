@@ -38,9 +38,6 @@ extension GossipMachine {
 
         static let openMax = 4
         static let waitingMax = 4
-
-        /// Whether an open connection received a frame within `window` before `now`.
-        func isHeard(within window: Duration, of now: Instant) -> Bool { open.contains { now - $0.heardAt < window } }
     }
 
     /// The state of a suspicion. Its deadline is computed from `startedAt` rather than stored, because confirmations shorten it.
@@ -55,11 +52,12 @@ extension GossipMachine {
         var incarnation: UInt32
         var startedAt: Instant
         /// The origin tags of the peers that found the member unresponsive, in order of arrival. At most `confirmations` + 1.
-        var accusers: [UInt32]
-        var shortest: Duration
-        var longest: Duration
+        var accusers: [UInt32] = []
+        /// The bounds of the timeout. Both are zero if the suspicion starts with the final challenges.
+        var shortest = Duration.zero
+        var longest = Duration.zero
         /// Distinguishes this suspicion's timers from those of an earlier suspicion or phase.
-        var generation: UInt64
+        var generation: UInt64 = 0
         /// The sequence number of the challenges.
         var sequence: UInt64 = 0
         /// The death report from a full sync that caused the suspicion. Challenges include it, so that the member learns of it.

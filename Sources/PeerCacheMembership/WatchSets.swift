@@ -3,7 +3,7 @@ internal import PeerCacheCore
 /// Chooses the watchers that vote on a member's crash. They follow it in ID order, so that a join or death changes few of them.
 enum WatchSets {
     /// The number of following members that are considered when spreading watchers over hosts and zones.
-    private static let window = 64
+    static let window = 64
 
     /// Returns the indices of up to `count` watchers of the member at `index` in an ID-ordered list, nearest first. In a small cluster, all
     /// others are watchers. No host or zone supplies more than half, unless the window has too few alternatives. O(window).
@@ -41,26 +41,22 @@ extension GossipMachine {
     func watchedByMe() -> [PeerID] {
         let records = placedRecords
         guard let ownIndex = records.firstIndex(where: { $0.id >= me.id }), records[ownIndex].id == me.id else { return [] }
-        var watched: [PeerID] = []
-        for step in 1...max(1, min(64, records.count - 1)) where records.count > 1 {
-            let index = (ownIndex - step + records.count) % records.count
-            if WatchSets.watchers(of: index, among: records, count: configuration.watchers).contains(ownIndex) {
-                watched.append(records[index].id)
-            }
-        }
-        return watched
+        return (1..<min(WatchSets.window + 1, records.count))
+            .map { step in (ownIndex - step + records.count) % records.count }
+            .filter { WatchSets.watchers(of: $0, among: records, count: configuration.watchers).contains(ownIndex) }
+            .map { records[$0].id }
     }
 
     /// Whether to stay connected to the member even when there is nothing to send.
     func keepsConnection(to peer: PeerID) -> Bool {
         if configuration.isObserver { return false }
-        if members.count - departedCount <= configuration.fullMeshMax { return true }
+        if presentCount <= configuration.fullMeshMax { return true }
         return watched.contains(peer) || watchingMe.contains(peer)
     }
 
     /// Recomputes `watched` and `watchingMe` if the table changed and is larger than `fullMeshMax`. Called once per period. O(members).
     mutating func refreshWatched() {
-        guard members.count - departedCount > configuration.fullMeshMax, version != watchedVersion else { return }
+        guard presentCount > configuration.fullMeshMax, version != watchedVersion else { return }
         watchedVersion = version
         watched = watchedByMe()
         watchingMe = watchers(of: me.id)
