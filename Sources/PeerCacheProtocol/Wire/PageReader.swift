@@ -34,26 +34,16 @@ package enum PageReader {
     ) throws(WireError) -> (slots: Int, next: Int) {
         try unpack(bytes, peercache__page__init) { message throws(WireError) in
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
-            var names: [UnsafeRawBufferPointer] = []
-            for data in UnsafeBufferPointer(start: message.caches, count: message.n_caches) {
-                guard data.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
-                names.append(UnsafeRawBufferPointer(data))
-            }
+            let names = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
             try floors(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
+            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: names.count) }
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
-                var bucket = Bucket(index: index, floor: Stamp(clock: raw.floor_clock, origin: raw.floor_origin), entries: [])
-                bucket.watermarks = watermarks
-                bucket.entries.reserveCapacity(raw.n_entries)
-                for entry in WireDecoder.elements(raw.entries, raw.n_entries) {
-                    bucket.entries.append(try Self.entry(entry, caches: names.count))
-                }
-                for rawWatermark in WireDecoder.elements(raw.gathered, raw.n_gathered) {
-                    let entry = try Self.entry(rawWatermark, caches: names.count)
-                    bucket.gathered.append((entry.cache, entry.stamp))
-                }
-                body(bucket, names)
+                let floor = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
+                let entries = try WireDecoder.elements(raw.entries, raw.n_entries).map(decode)
+                let gathered = try WireDecoder.elements(raw.gathered, raw.n_gathered).map(decode).map { ($0.cache, $0.stamp) }
+                body(Bucket(index: index, floor: floor, entries: entries, gathered: gathered, watermarks: watermarks), names)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
             return (Int(message.slots), Int(message.next))
@@ -61,17 +51,17 @@ package enum PageReader {
     }
 
     private static func entry(_ message: Peercache__Entry, caches: Int) throws(WireError) -> WireEntry {
-        guard message.key.len <= WireLimits.keyBytesMax else { throw .keyTooLong }
+        let key = try WireDecoder.key(message.key)
         let isHidden = message.tags.len > 0 && message.legacy_tags.len == 0
         let rawKind = isHidden ? WireEntry.Kind.value.rawValue : message.kind
         var tags = ValueTags(UnsafeRawBufferPointer(message.tags))
         if message.tags.len == 0, message.legacy_tags.len > 0 { tags = try LegacyTags.decode(message.legacy_tags) }
         guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
         return WireEntry(
-            cache: Int(message.cache), key: UnsafeRawBufferPointer(message.key),
+            cache: Int(message.cache), key: key,
             value: UnsafeRawBufferPointer(isHidden ? message.hidden_value : message.value), tags: tags,
             stamp: Stamp(clock: message.stamp_clock, origin: message.stamp_origin),
-            ttlMilliseconds: message.ttl_ms == 0 ? nil : message.ttl_ms - 1, kind: kind)
+            ttlMilliseconds: WireDecoder.ttl(message.ttl_ms), kind: kind)
     }
 
     package static func pull(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> PullRequest {
@@ -116,8 +106,7 @@ package enum PageReader {
     ) throws(WireError) {
         guard count <= WireLimits.itemsMax else { throw .tooManyItems }
         for raw in WireDecoder.elements(pointers, count) {
-            guard raw.cache.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
-            body(UnsafeRawBufferPointer(raw.cache), Stamp(clock: raw.clock, origin: raw.origin))
+            body(try WireDecoder.cacheName(raw.cache), Stamp(clock: raw.clock, origin: raw.origin))
         }
     }
 

@@ -52,11 +52,10 @@ package enum WireCaches {
         try PageReader.unpack(bytes, peercache__caches__init) { message throws(WireError) in
             guard message.n_caches <= countMax else { throw .tooManyItems }
             return try WireDecoder.elements(message.caches, message.n_caches).map { raw throws(WireError) in
-                guard max(raw.name.len, raw.replaces.len) <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
-                return WireCache(
-                    name: Array(UnsafeRawBufferPointer(raw.name)), type: raw.type, copies: Int(raw.copies), ackedBy: Int(raw.acked_by),
+                WireCache(
+                    name: Array(try WireDecoder.cacheName(raw.name)), type: raw.type, copies: Int(raw.copies), ackedBy: Int(raw.acked_by),
                     nearMilliseconds: raw.near_ms, staleMilliseconds: raw.stale_ms, isVersioned: raw.versioned != 0,
-                    isRelayed: raw.relayed != 0, replaces: Array(UnsafeRawBufferPointer(raw.replaces)))
+                    isRelayed: raw.relayed != 0, replaces: Array(try WireDecoder.cacheName(raw.replaces)))
             }
         }
     }

@@ -63,7 +63,7 @@ package final class WireDecoder {
         for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) { body(.cancel(id: id)) }
         if message.goodbye != 0 {
             // An unknown reason from a newer version still closes the connection.
-            body(.goodbye(UInt8(exactly: message.goodbye - 1).flatMap(Goodbye.init(rawValue:)) ?? .idle))
+            body(.goodbye(message.goodbye.checkedDecrement.flatMap(Goodbye.init(rawValue:)) ?? .idle))
         }
     }
 
@@ -141,7 +141,7 @@ package final class WireDecoder {
             message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp), number: message.number)
     }
 
-    private static func key(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
+    static func key(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
         guard data.len <= WireLimits.keyBytesMax else { throw .keyTooLong }
         return UnsafeRawBufferPointer(data)
     }
@@ -152,7 +152,7 @@ package final class WireDecoder {
         return tags
     }
 
-    private static func cacheName(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
+    static func cacheName(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
         guard data.len <= WireLimits.cacheNameBytesMax else { throw .nameTooLong }
         return UnsafeRawBufferPointer(data)
     }

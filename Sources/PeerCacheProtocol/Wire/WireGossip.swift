@@ -88,9 +88,7 @@ extension WireDecoder {
         case 7: return .claims(placement: message.digest, try claims(message))
         case 8:
             // Ignore an unknown step from a newer version.
-            guard let step = message.step == 0 ? nil : UInt8(exactly: message.step - 1).flatMap(Accusation.Step.init(rawValue:)) else {
-                return nil
-            }
+            guard let step = message.step.checkedDecrement.flatMap(Accusation.Step.init(rawValue:)) else { return nil }
             guard id != .none, message.incarnation > 0 else { throw .badMember }
             return .accusation(Accusation(step, id, incarnation: message.incarnation))
         case 9:
@@ -98,7 +96,7 @@ extension WireDecoder {
             return .digest(TableDigest(low: message.digest, high: high, cutoff: message.cutoff))
         case 10: return .ranges(cutoff: message.cutoff, sums: Array(words))
         case 11: return .summary(try summary(message, words))
-        case 12: return .fetch(try ids(words.dropFirst(0)))
+        case 12: return .fetch(try ids(words[...]))
         case 13:
             guard let port = UInt16(exactly: message.port), message.host.len <= 255,
                 let host = String(validating: UnsafeRawBufferPointer(message.host), as: UTF8.self)

@@ -29,18 +29,15 @@ extension Peercache__Member {
 extension Member {
     /// Decodes a member. This validates ranges, lengths and UTF-8, because protobuf-c does not.
     init(_ message: Peercache__Member) throws(WireError) {
-        guard let status = UInt8(exactly: message.status).flatMap(MemberStatus.init(rawValue:)),
-            let port = UInt16(exactly: message.port), let weight = UInt16(exactly: message.weight), weight <= 1000,
+        try self.init(stateOf: message)
+        guard let port = UInt16(exactly: message.port), let weight = UInt16(exactly: message.weight), weight <= 1000,
             let versionLow = UInt16(exactly: message.version_low), let versionHigh = UInt16(exactly: message.version_high),
-            versionLow <= versionHigh, message.incarnation > 0,
+            versionLow <= versionHigh,
             let host = Self.text(message.host, bytesMax: 255), !host.isEmpty,
             let name = Self.text(message.name, bytesMax: 64), let zone = Self.text(message.zone, bytesMax: 64),
             let region = Self.text(message.region, bytesMax: 64), message.metadata.len <= 512
         else { throw .badMember }
-        let id = PeerID(high: message.id_high, low: message.id_low)
-        guard id != .none else { throw .badMember }
-        var record = MemberRecord(id: id, address: PeerAddress(host: host, port: port))
-        record.incarnation = message.incarnation
+        record.address = PeerAddress(host: host, port: port)
         record.name = name
         record.zone = zone
         record.region = region
@@ -48,8 +45,17 @@ extension Member {
         record.metadata = Array(UnsafeRawBufferPointer(message.metadata))
         record.versionLow = versionLow
         record.versionHigh = versionHigh
-        record.hlc = message.hlc
         record.started = message.started
+    }
+
+    /// Decodes the fields that every claim has, and leaves the rest of the record empty.
+    fileprivate init(stateOf message: Peercache__Member) throws(WireError) {
+        let id = PeerID(high: message.id_high, low: message.id_low)
+        guard id != .none, message.incarnation > 0, let status = UInt8(exactly: message.status).flatMap(MemberStatus.init(rawValue:)) else {
+            throw .badMember
+        }
+        var record = MemberRecord(id: id, address: PeerAddress(host: "", port: 0))
+        (record.incarnation, record.hlc) = (message.incarnation, message.hlc)
         // An unknown cause from a newer version still means that the member is dead.
         let cause = status == .dead ? message.cause.checkedDecrement.flatMap(DeathCause.init(rawValue:)) ?? .silent : nil
         self.init(record, status: status, cause: cause, since: message.since)
@@ -64,24 +70,15 @@ extension Member {
 extension MemberClaim {
     /// Decodes a membership claim. It includes a full record only if the host is set.
     init(_ message: Peercache__Member) throws(WireError) {
-        if message.host.len > 0 {
-            self.init(try Member(message), accuser: message.accuser, withRecord: true)
-            return
-        }
-        let id = PeerID(high: message.id_high, low: message.id_low)
-        guard id != .none, message.incarnation > 0, let status = UInt8(exactly: message.status).flatMap(MemberStatus.init(rawValue:)) else {
-            throw .badMember
-        }
-        var record = MemberRecord(id: id, address: PeerAddress(host: "", port: 0))
-        (record.incarnation, record.hlc) = (message.incarnation, message.hlc)
-        let cause = status == .dead ? message.cause.checkedDecrement.flatMap(DeathCause.init(rawValue:)) ?? .silent : nil
-        self.init(Member(record, status: status, cause: cause, since: message.since), accuser: message.accuser, withRecord: false)
+        let hasRecord = message.host.len > 0
+        let member = try hasRecord ? Member(message) : Member(stateOf: message)
+        self.init(member, accuser: message.accuser, withRecord: hasRecord)
     }
 }
 
 extension UInt32 {
     /// The value minus one, or `nil` if that does not fit in a byte.
-    fileprivate var checkedDecrement: UInt8? { self == 0 ? nil : UInt8(exactly: self - 1) }
+    var checkedDecrement: UInt8? { self == 0 ? nil : UInt8(exactly: self - 1) }
 }
 
 extension UnsafeRawBufferPointer {

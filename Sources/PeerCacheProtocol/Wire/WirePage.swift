@@ -11,7 +11,7 @@ package struct WireEntry {
         /// The value is too large for the batch, and must be fetched individually.
         case deferred = 2
     }
-    /// The index of the entry's cache in ``PageReader/caches``.
+    /// The index of the entry's cache in the cache names that ``PageReader/page(_:_:)`` passes with each bucket.
     package var cache: Int
     package var key: UnsafeRawBufferPointer
     package var value: UnsafeRawBufferPointer

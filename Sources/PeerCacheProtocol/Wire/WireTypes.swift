@@ -233,7 +233,7 @@ package struct WireRequest {
     package var chunkedBytes: UInt64 = 0
     /// The digest of the sender's placement.
     package var placement: UInt64 = 0
-    /// For `change`, the update lock token from `look`. It shares the `placement` field, where peers of commit 923598c expect it.
+    /// For `change`, the update lock token from `look`. It shares the `placement` field, where peers of commit a5176cb expect it.
     package var turn: UInt64 {
         get { placement }
         set { placement = newValue }
@@ -254,7 +254,7 @@ package struct WireRequest {
     package var scheme: UInt32 = 0
     /// The caller's trace context, as a sequence of null-terminated names and values.
     package var trace = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// The value's tags (``ValueTags/bytes``). Peers of commit 923598c set the `tombstone` flag with them, although there is a value.
+    /// The value's tags (``ValueTags/bytes``). If there are any, the request has a value even if the `tombstone` flag is set.
     package var tags = UnsafeRawBufferPointer(start: nil, count: 0)
 
     /// The time until which the caller waits, in milliseconds since 1970 by the caller's clock. `UInt64.max` means no limit.
@@ -285,7 +285,7 @@ package struct WireResponse {
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
     package var near: UInt64 = 0
-    /// For `look`, the caller's update lock token, if it has one. It shares the `near` field, where peers of commit 923598c expect it.
+    /// For `look`, the caller's update lock token, if it has one. It shares the `near` field, where peers of commit a5176cb expect it.
     package var turn: UInt64 {
         get { near }
         set { near = newValue }
