@@ -157,7 +157,7 @@ package struct LoadCoalescer: Sendable {
         case .refresh(let key, let lease, let latestKnownStamp):
             switch progress(of: key, guard: latestKnownStamp, now: now) {
             case .running: if let running = newest[key] { loads[running]?.isKept = true }
-            case .none where loads.count < loadsMax: start(key, lease, Load(key: key, start: now, isKept: true, waiters: []), &effects)
+            case .none where loads.count < loadsMax: start(lease, Load(key: key, start: now, isKept: true, waiters: []), &effects)
             case .none, .paused: break
             }
         case .wanted(let lease, let hasLoader):
@@ -215,7 +215,7 @@ package struct LoadCoalescer: Sendable {
             return
         }
         guard loads.count < loadsMax else { return effects.append(.refuse(waiter)) }
-        start(key, lease, Load(key: key, start: now, waiters: []), &effects)
+        start(lease, Load(key: key, start: now, waiters: []), &effects)
         join(lease, waiter, canLoad: canLoad)
     }
 
@@ -245,10 +245,10 @@ package struct LoadCoalescer: Sendable {
         effects.append(.lend(waiter, lease: lease))
     }
 
-    private mutating func start(_ key: LoadKey, _ lease: Stamp, _ load: Load, _ effects: inout [Effect]) {
-        newest[key] = lease
+    private mutating func start(_ lease: Stamp, _ load: Load, _ effects: inout [Effect]) {
+        newest[load.key] = lease
         loads[lease] = load
-        effects.append(.startLoader(key, lease: lease))
+        effects.append(.startLoader(load.key, lease: lease))
     }
 
     private mutating func remove(_ lease: Stamp) -> Load? {

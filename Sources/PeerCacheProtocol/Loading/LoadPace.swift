@@ -24,15 +24,11 @@ package struct LoadPace: Sendable {
 
     /// Returns the next key to load, or `nil` if none can start until a running load finishes.
     package mutating func start() -> Int? {
-        guard running < width else { return nil }
-        if next < count {
-            next += 1
-            running += 1
-            return next - 1
-        }
-        guard let retry = refused.popLast() else { return nil }
+        guard running < width, left > 0 else { return nil }
         running += 1
-        return retry
+        guard next < count else { return refused.removeLast() }
+        next += 1
+        return next - 1
     }
 
     /// Records that a load has finished.

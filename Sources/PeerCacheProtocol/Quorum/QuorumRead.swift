@@ -114,18 +114,16 @@ package struct QuorumRead: Sendable {
         let responses = voters.enumerated().compactMap { position, voter -> (Int, Answer)? in
             if case .answered(let response) = voter { (position, response) } else { nil }
         }
-        let isWaiting = voters.contains(.asked)
+        let highest = responses.map(\.1.guardStamp).max() ?? .zero
         guard let newest = responses.map(\.1).filter(\.isHeld).max(by: { $0.isOlder(than: $1) }) else {
-            if responses.count >= answersMin { return .miss(guard: responses.map(\.1.guardStamp).max() ?? .zero) }
-            return askMore(max(scheme.votersMin, answersMin) - responses.count, isWaiting, otherwise: .noQuorum)
+            if responses.count >= answersMin { return .miss(guard: highest) }
+            return askMore(max(scheme.votersMin, answersMin) - responses.count, otherwise: .noQuorum)
         }
         let stamp = newest.guardStamp
-        let highest = responses.map(\.1.guardStamp).max() ?? .zero
         // A voter with a higher watermark may have dropped a newer value, so it cannot confirm this one.
         guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= scheme.readFrom else {
-            let otherwise = missed(responses.count, highest)
-            return askMore(
-                responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count, isWaiting, otherwise: otherwise)
+            let wanted = responses.count >= scheme.votersMin ? voters.count : scheme.votersMin - responses.count
+            return askMore(wanted, otherwise: missed(responses.count, highest))
         }
         let source = responses.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
         guard let source else {
@@ -153,18 +151,17 @@ package struct QuorumRead: Sendable {
 
     private func missed(_ responseCount: Int, _ highest: Stamp) -> Step { responseCount >= answersMin ? .miss(guard: highest) : .noQuorum }
 
-    private mutating func askMore(_ count: Int, _ isWaiting: Bool, otherwise: Step) -> Step {
+    private mutating func askMore(_ count: Int, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .asked }
         if waiting >= count { return .wait }
         let more = take(count - waiting)
-        if more.isEmpty { return isWaiting ? .wait : otherwise }
+        if more.isEmpty { return waiting > 0 ? .wait : otherwise }
         return .ask(more)
     }
 
     private mutating func take(_ count: Int) -> [Int] {
         var taken: [Int] = []
-        for position in voters.indices where taken.count < count {
-            guard case .unasked = voters[position] else { continue }
+        for position in voters.indices where taken.count < count && voters[position] == .unasked {
             voters[position] = .asked
             taken.append(position)
         }

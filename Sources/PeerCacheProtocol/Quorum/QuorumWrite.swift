@@ -91,8 +91,7 @@ package struct QuorumWrite: Sendable {
 
     private mutating func take(_ count: Int) -> [Int] {
         var taken: [Int] = []
-        for position in voters.indices where taken.count < count {
-            guard voters[position] == .unasked else { continue }
+        for position in voters.indices where taken.count < count && voters[position] == .unasked {
             voters[position] = .asked
             taken.append(position)
         }

@@ -10,10 +10,8 @@ extension VoterMachine {
         for slot in unfinished.slots {
             for peer in finish(slot, &effects) where present.contains(peer) { queries.insert(slot, for: peer) }
         }
-        for (peer, slots) in zip(queries.keys, queries.values) where !isQuerying(peer) {
-            let all = slots.slots
-            for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
-                let part = SlotSet(all[start..<min(all.count, start + Seal.slotsMax)])
+        for (peer, slots) in queries where !isQuerying(peer) {
+            for part in slots.slots.slices(of: Seal.slotsMax).map(SlotSet.init) {
                 call(.seal(Seal(placement: placement.digest, slots: part, isQuery: true)), of: peer, as: .query(peer, part), &effects)
             }
         }
@@ -53,7 +51,6 @@ extension VoterMachine {
     /// Discards a slot, because its new voters know everything that this peer knew. This peer keeps reporting their list until it votes
     /// itself, or sees that all voters of a later list are voting.
     private mutating func forget(_ slot: Slot, _ effects: inout [Effect]) {
-        close(slot)
         lists[slot.index] = OpenLists([VoterList(voters: voters(slot), since: since)])
         listed.insert(slot)
         left.insert(slot)

@@ -4,7 +4,7 @@ internal import PeerCacheCore
 /// watermark at or above its stamp, because that voter has dropped the entry or a newer one.
 extension VoterMachine {
     /// Fetches the slot from these peers. This peer starts voting once it has merged the data of all of them.
-    mutating func fetch(_ slot: Slot, from peers: [PeerID], _ effects: inout [Effect]) {
+    mutating func fetch(_ slot: Slot, from peers: [PeerID]) {
         if peers.isEmpty { return vote(slot) }
         sourcesLeft[slot.index] = UInt8(clamping: peers.count)
         for peer in peers { sources.change(peer, default: SlotQueue()) { $0.append(slot) } }
@@ -23,12 +23,11 @@ extension VoterMachine {
             }
             let request = PullRequest(slots: Array(queue.rest.prefix(PullRequest.slotsMax)), bucket: queue.bucket)
             call(.pull(request), of: peer, as: .pull(peer, request), &effects)
-            let id = lastCall
-            sources.change(peer) { $0.call = id }
+            sources.change(peer) { $0.call = lastCall }
         }
     }
 
-    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ response: Answer, _ effects: inout [Effect]) {
+    mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ response: Answer) {
         guard sources[peer]?.call == id else { return }
         sources.change(peer) { $0.call = nil }
         guard case .pulled(let count, let next, _) = response,

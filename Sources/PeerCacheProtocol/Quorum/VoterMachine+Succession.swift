@@ -51,9 +51,7 @@ extension VoterMachine {
             guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = toAsk[peer] else { continue }
             // Each response can change the lists, and each change repeats the seals. Waiting lets one repetition cover many changes.
             if isSealing(peer) { continue }
-            let all = slots.subtracting(voting).intersection(mine).slots
-            for start in stride(from: 0, to: all.count, by: Seal.slotsMax) {
-                let part = all[start..<min(all.count, start + Seal.slotsMax)]
+            for part in slots.subtracting(voting).intersection(mine).slots.slices(of: Seal.slotsMax) {
                 var groups = ListGroups()
                 for slot in part { groups.add(lists[slot.index], slot) }
                 let set = SlotSet(part)
@@ -80,12 +78,12 @@ extension VoterMachine {
         }
         let founded = response.voting.subtracting(response.founding).union(response.founded)
         self.founded.formUnion(founded.intersection(slots))
-        note(response, of: peer, about: slots, &effects)
+        note(response, of: peer, about: slots)
         for slot in slots.slots where mine.contains(slot) && !voting.contains(slot) { evaluate(slot, &effects) }
     }
 
-    private mutating func note(_ response: SealAnswer, of peer: PeerID, about slots: SlotSet, _ effects: inout [Effect]) {
-        var peerState = self.told[peer] ?? Told()
+    private mutating func note(_ response: SealAnswer, of peer: PeerID, about slots: SlotSet) {
+        var peerState = told[peer] ?? Told()
         peerState.sealed.formUnion(slots)
         peerState.since = max(peerState.since, response.since)
         peerState.voting.formUnion(response.voting.intersection(slots))
@@ -99,8 +97,8 @@ extension VoterMachine {
                 latestVotes[slot.index] = max(latestVotes[slot.index], latest)
             }
         }
-        self.told[peer] = peerState
-        leastSince = self.told.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
+        told[peer] = peerState
+        leastSince = told.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
         var changed = SlotSet()
         for open in response.lists {
             for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
@@ -108,7 +106,7 @@ extension VoterMachine {
                     listed.insert(slot)
                     if lists[slot.index].hear(open.list) { changed.insert(slot) }
                 } else {
-                    self.told.change(peer) { $0.sealed.remove(slot) }
+                    told.change(peer) { $0.sealed.remove(slot) }
                     toAsk.insert(slot, for: peer)
                     retryAt[peer] = now + configuration.retryAfter
                 }
@@ -131,7 +129,7 @@ extension VoterMachine {
         if voters.count >= scheme.readFrom {
             let chosen = Array(voters.prefix(scheme.readFrom))
             if chosen.allSatisfy({ told[$0]?.founding.contains(slot) == true }) { founding.insert(slot) } else { founding.remove(slot) }
-            return fetch(slot, from: chosen, &effects)
+            return fetch(slot, from: chosen)
         }
         founding.remove(slot)
         guard mayBeEnough(slot) else { return }
@@ -140,11 +138,11 @@ extension VoterMachine {
         case .wait: return
         case .fetch(let peers, let isAll):
             if !isAll { fetchesAll.remove(slot) }
-            return fetch(slot, from: peers, &effects)
+            return fetch(slot, from: peers)
         case .nobodyVoted: break
         }
         // The peers that are already voting reached the same conclusion, and have every entry.
-        if !voters.isEmpty, founded.contains(slot) { return fetch(slot, from: voters, &effects) }
+        if !voters.isEmpty, founded.contains(slot) { return fetch(slot, from: voters) }
         // If all members confirm that no write can have completed in an earlier list, the slot starts empty.
         guard !founded.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
             present.allSatisfy({ told[$0]?.sealed.contains(slot) == true })
@@ -174,10 +172,9 @@ extension VoterMachine {
     /// Restarts the slots that have been unavailable for `resetAfter`, if that is configured, assuming that their voters are lost.
     mutating func resetSilent(_ effects: inout [Effect]) {
         guard let resetAfter = configuration.resetAfter, silentCount > 0, now - enteredAt >= resetAfter,
-            present.count + 1 >= configuration.minimumPeers
+            present.count + 1 >= configuration.minimumPeers, told.count + 1 >= configuration.minimumPeers
         else { return }
         for slot in silent.slots where sourcesLeft[slot.index] == 0 {
-            guard told.count + 1 >= configuration.minimumPeers else { continue }
             effects.append(.reset(slot))
             vote(slot)
         }

@@ -132,7 +132,7 @@ extension VoterMachine {
             guard let peerState = told[peer], peerState.sealed.contains(slot), peerState.since > 0, peerState.since < latest else {
                 continue
             }
-            self.told.change(peer) { $0.sealed.remove(slot) }
+            told.change(peer) { $0.sealed.remove(slot) }
             toAsk.insert(slot, for: peer)
         }
     }

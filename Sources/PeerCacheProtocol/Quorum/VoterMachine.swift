@@ -177,7 +177,7 @@ package struct VoterMachine: Sendable {
         switch calls.removeValue(forKey: id) {
         case .seal(let peer, let slots): sealAnswered(by: peer, asked: slots, response, &effects)
         case .query(let peer, let slots): queryAnswered(by: peer, asked: slots, response, &effects)
-        case .pull(let peer, let request): pulled(id, from: peer, request: request, response, &effects)
+        case .pull(let peer, let request): pulled(id, from: peer, request: request, response)
         case nil: break  // The call was made under an earlier placement.
         }
     }

@@ -31,13 +31,9 @@ package struct BucketSet: Hashable, Sendable {
 
     package var count: Int { slots.reduce(0) { $0 + $1.count } }
 
-    package func contains(_ bucket: BucketIndex) -> Bool {
-        Slot(index: bucket.slot).map { slots[bucket.index % BucketIndex.perSlot].contains($0) } ?? false
-    }
+    package func contains(_ bucket: BucketIndex) -> Bool { slots[bucket.index % BucketIndex.perSlot].contains(Slot(containing: bucket)) }
 
-    package mutating func insert(_ bucket: BucketIndex) {
-        if let slot = Slot(index: bucket.slot) { slots[bucket.index % BucketIndex.perSlot].insert(slot) }
-    }
+    package mutating func insert(_ bucket: BucketIndex) { slots[bucket.index % BucketIndex.perSlot].insert(Slot(containing: bucket)) }
 
     package mutating func formUnion(_ other: BucketSet) {
         for offset in slots.indices { slots[offset].formUnion(other.slots[offset]) }

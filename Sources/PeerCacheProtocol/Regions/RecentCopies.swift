@@ -31,7 +31,7 @@ package struct RecentCopies: Sendable {
     package mutating func left(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
         for part in [latest.moved, before.moved] {
-            for (owner, lost) in zip(part.keys, part.values) where hasDeparted(owner) { slots.formUnion(lost) }
+            for (owner, lost) in part where hasDeparted(owner) { slots.formUnion(lost) }
         }
         if slots.isEmpty { return BucketSet() }
         latest.moved.removeAll { owner, _ in hasDeparted(owner) }

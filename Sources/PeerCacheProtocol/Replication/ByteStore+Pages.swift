@@ -47,11 +47,9 @@ package struct PageContext {
 
     /// Returns the bucket's entries that this peer should store. They are sorted by stamp, because an entry that expires or is evicted on
     /// arrival raises the watermark, which would reject the older ones.
-    func entries(
-        _ bucket: PageReader.Bucket, _ caches: [CacheIndex?], _ slot: Slot, refused: inout Int
-    ) -> [(entry: WireEntry, id: KeyID)] {
+    func entries(_ bucket: PageReader.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
         bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
-            guard let cache = caches[entry.cache], holds(cache, slot) else { return nil }
+            guard let cache = caches[entry.cache], holds(cache, Slot(containing: bucket.index)) else { return nil }
             let id = KeyID(hash: hash(cache, entry.key), cache: cache)
             guard id.bucket == bucket.index, accepts(entry.stamp) else {
                 refused += 1
@@ -138,7 +136,8 @@ extension ByteStore {
 
     /// Stores another peer's entry with its original stamp, unless it is older than the local entry or the watermark.
     package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
-        guard let ttlMilliseconds = UInt64(exactly: entry.ttlMilliseconds ?? 0), ttlMilliseconds < 1 << 62 else { return .forgotten }
+        let ttlMilliseconds = entry.ttlMilliseconds ?? 0
+        guard ttlMilliseconds < 1 << 62 else { return .forgotten }
         switch entry.kind {
         case .tombstone where WireAbsence.isMeant(by: entry.value):
             return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(ttlMilliseconds)), now: now)
@@ -164,23 +163,21 @@ extension ByteStore {
     package func takeIn(
         _ batch: UnsafeRawBufferPointer, asked: PullRequest, isDoubtful: Bool, _ context: PageContext
     ) throws(WireError) -> PageResult {
-        var result = PageResult()
-        result.bytes = batch.count
+        var result = PageResult(bytes: batch.count)
         let slots = Set(asked.slots.map(\.index))  // Used only for lookups.
         var caches: [CacheIndex?]?
-        let (count, next) = try PageReader.page(batch) { bucket, names in
+        (result.slots, result.next) = try PageReader.page(batch) { bucket, names in
             let known = caches ?? names.map(context.cache)
             caches = known
-            guard slots.contains(bucket.index.slot), let slot = Slot(index: bucket.index.slot), context.accepts(bucket) else {
-                return result.refused += 1
-            }
+            let slot = Slot(containing: bucket.index)
+            guard slots.contains(slot.index), context.accepts(bucket) else { return result.refused += 1 }
             let cacheWatermarks = context.floors(bucket, known),
                 floor = { (cache: CacheIndex) in
                     context.isConcerned(cache, slot) ? cacheWatermarks[cache] ?? bucket.floor : .zero
                 }
             var sourceKeys: Set<HeldKey> = []
             let deferredBefore = result.deferred.count
-            for (entry, id) in context.entries(bucket, known, slot, refused: &result.refused) {
+            for (entry, id) in context.entries(bucket, known, refused: &result.refused) {
                 if isDoubtful { sourceKeys.insert(HeldKey(cache: id.cache, bytes: Array(entry.key))) }
                 takeIn(entry, id, context, &result)
             }
@@ -193,7 +190,6 @@ extension ByteStore {
                 raiseFloor(of: bucket.index, to: bucket.floor, gathered: floor)
             }
         }
-        (result.slots, result.next) = (count, next)
         return result
     }
 
@@ -212,11 +208,8 @@ extension ByteStore {
         from others: [BucketSummary], now: Tick, isComplete: (Slot) -> Bool, isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
     ) -> [BucketIndex] {
         others.compactMap { other in
-            guard let slot = Slot(index: other.index.slot), isComplete(slot),
-                let mine = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) })
-            else {
-                return nil
-            }
+            let slot = Slot(containing: other.index)
+            guard isComplete(slot), let mine = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) }) else { return nil }
             return mine.differs(from: other) ? other.index : nil
         }
     }
@@ -228,14 +221,13 @@ extension ByteStore {
         _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: PageContext,
         ship: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> PageResult {
-        var result = PageResult()
-        result.bytes = batch.count
+        var result = PageResult(bytes: batch.count)
         var remoteEntries: [HeldKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
         var bucketWatermark = Stamp.zero
         _ = try PageReader.page(batch) { found, names in
-            guard found.index == bucket, let slot = Slot(index: bucket.slot) else { return result.refused += 1 }
+            guard found.index == bucket else { return result.refused += 1 }
             bucketWatermark = found.floor
-            for (entry, id) in context.entries(found, names.map(context.cache), slot, refused: &result.refused) {
+            for (entry, id) in context.entries(found, names.map(context.cache), refused: &result.refused) {
                 remoteEntries[HeldKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
                 takeIn(entry, id, context, &result)
             }

@@ -16,8 +16,7 @@ extension ByteStore {
         page: UnsafeRawBufferPointer, asked: PullRequest, modes: [Slot: PageMode], isReloadable: (CacheIndex) -> Bool,
         _ context: PageContext
     ) throws(WireError) -> PageResult {
-        var result = PageResult()
-        result.bytes = page.count
+        var result = PageResult(bytes: page.count)
         var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
         var listed = Set<BucketIndex>()  // Used only for lookups.
         (result.slots, result.next) = try PageReader.page(page) { bucket, names in
@@ -25,9 +24,10 @@ extension ByteStore {
             let known = caches ?? names.map(context.cache)
             caches = known
             listed.insert(bucket.index)
-            guard let slot = Slot(index: bucket.index.slot), let mode = modes[slot] else { return }
+            let slot = Slot(containing: bucket.index)
+            guard let mode = modes[slot] else { return }
             guard context.accepts(bucket) else { return result.refused += 1 }
-            let entries = context.entries(bucket, known, slot, refused: &result.refused)
+            let entries = context.entries(bucket, known, refused: &result.refused)
             let cacheWatermarks = context.floors(bucket, known)
             let watermark = { [watermarks, shared = bucket.floor] (cache: CacheIndex) -> Stamp in
                 shared > .zero && context.isConcerned(cache, slot)
@@ -139,7 +139,8 @@ extension ByteStore {
         _ isReloadable: (CacheIndex) -> Bool, _ context: PageContext
     ) -> [LocalEntry] {
         let local = localEntries(of: bucket, context)
-        guard let slot = Slot(index: bucket.slot), !local.isEmpty else { return [] }
+        guard !local.isEmpty else { return [] }
+        let slot = Slot(containing: bucket)
         var sourceEntries: [HeldKey: Stamp] = [:]  // Used only for lookups.
         for (entry, id) in entries { sourceEntries[HeldKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
 

@@ -114,7 +114,7 @@ package struct OwnershipLease: Sendable {
 
     /// Call this after the host was suspended. The monotonic clock stopped during the suspension, so earlier renewals may have expired.
     package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
-        let me = me, suspension = min(max(0, suspension), .max / 8)
+        let suspension = min(max(0, suspension), .max / 8)
         members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
         tick(now: now)
     }
@@ -151,7 +151,7 @@ package struct OwnershipLease: Sendable {
 
     private mutating func followView(now: Int64) {
         guard let view else { return }
-        let hasLease = status != .lapsed, me = me
+        let hasLease = status != .lapsed
         // A new voter has had no time to respond, so it inherits the current lease. A starting peer has no data to protect.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in

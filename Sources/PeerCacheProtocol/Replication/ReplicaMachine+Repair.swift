@@ -20,7 +20,7 @@ extension ReplicaMachine {
     }
 
     mutating func check(_ buckets: [BucketIndex], at peer: PeerID) {
-        for bucket in buckets { if let slot = Slot(index: bucket.slot) { check(slot, at: peer) } }
+        for bucket in buckets { check(Slot(containing: bucket), at: peer) }
     }
 
     mutating func advanceRepair(_ effects: inout [Effect]) {
@@ -33,10 +33,9 @@ extension ReplicaMachine {
         for slot in nextSlots() {
             for peer in partners(of: slot) where present.contains(peer) { slotsByPeer.insert(slot, for: peer) }
         }
-        for (peer, slots) in zip(slotsByPeer.keys, slotsByPeer.values) {
-            let all = slots.slots
-            for start in stride(from: 0, to: all.count, by: PullRequest.slotsMax) {
-                let buckets = all[start..<min(all.count, start + PullRequest.slotsMax)].flatMap { BucketIndex.all(of: $0) }
+        for (peer, slots) in slotsByPeer {
+            for part in slots.slots.slices(of: PullRequest.slotsMax) {
+                let buckets = part.flatMap { BucketIndex.all(of: $0) }
                 ask(.compare(buckets), of: peer, as: .compare(peer, buckets, isSecond: false), &effects)
             }
         }
@@ -48,11 +47,9 @@ extension ReplicaMachine {
     /// Dequeues the scheduled comparisons for this round, skipping slots that the two peers no longer share.
     private mutating func takeUnchecked() -> SortedMap<PeerID, SlotSet> {
         var slotsByPeer = SortedMap<PeerID, SlotSet>()
-        for peer in unchecked.keys {
-            guard var slots = unchecked[peer] else { continue }
-            let part = SlotSet(slots.slots.prefix(Self.comparesMax))
-            slots.subtract(part)
-            unchecked[peer] = slots.isEmpty ? nil : slots
+        for (peer, slots) in unchecked {
+            let part = SlotSet(slots.first(Self.comparesMax)), rest = slots.subtracting(part)
+            unchecked[peer] = rest.isEmpty ? nil : rest
             slotsByPeer[peer] = SlotSet(part.slots.filter { isHolder(peer, $0) })
         }
         return slotsByPeer
@@ -100,11 +97,9 @@ extension ReplicaMachine {
         for difference in suspects where !difference.isCertain && difference.dueAt <= now {
             due.change(difference.peer, default: []) { $0.append(difference.bucket) }
         }
-        let time = now
-        suspects.removeAll { !$0.isCertain && $0.dueAt <= time }
-        for (peer, buckets) in zip(due.keys, due.values) where present.contains(peer) {
-            for start in stride(from: 0, to: buckets.count, by: BucketSummary.countMax) {
-                let part = Array(buckets[start..<min(buckets.count, start + BucketSummary.countMax)])
+        suspects.removeAll { !$0.isCertain && $0.dueAt <= now }
+        for (peer, buckets) in due where present.contains(peer) {
+            for part in buckets.slices(of: BucketSummary.countMax).map(Array.init) {
                 ask(.compare(part), of: peer, as: .compare(peer, part, isSecond: true), &effects)
             }
         }
@@ -125,4 +120,9 @@ extension SortedMap<PeerID, SlotSet> {
     mutating func insert(_ slot: Slot, for peer: PeerID) {
         if change(peer, { $0.insert(slot) }) == nil { self[peer] = SlotSet([slot]) }
     }
+}
+
+extension Array {
+    /// Splits the array into consecutive slices of at most `size` elements.
+    func slices(of size: Int) -> [ArraySlice<Element>] { stride(from: 0, to: count, by: size).map { self[$0...].prefix(size) } }
 }

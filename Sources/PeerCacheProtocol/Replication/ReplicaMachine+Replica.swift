@@ -57,7 +57,7 @@ extension ReplicaMachine {
             guard let poll = polls[owner], poll.call == nil, poll.dueAt <= now else { continue }
             let id = ask(.report(poll.slots, placement: placement.digest), of: owner, as: .ownerReport(owner, poll.slots), &effects)
             for slot in poll.slots.slots { states[slot].call = id }
-            polls.change(owner) { [now] in ($0.call, $0.sentAt) = (id, now) }
+            polls.change(owner) { ($0.call, $0.sentAt) = (id, now) }
         }
     }
 
@@ -148,7 +148,7 @@ extension ReplicaMachine {
         nextMissedNotice = now + configuration.retryAfter
         let all = missed
         missed = SortedMap()
-        for (peer, slots) in zip(all.keys, all.values) {
+        for (peer, slots) in all {
             var due = SlotSet()
             for slot in slots.slots {
                 if mayBeSuccessor(peer, in: slot) { missed.insert(slot, for: peer) } else { due.insert(slot) }

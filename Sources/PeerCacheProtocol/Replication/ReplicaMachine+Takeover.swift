@@ -11,9 +11,9 @@ extension ReplicaMachine {
         }
 
         /// The slots that are being taken over. If it is empty, the round only asks the new members.
-        var slots: SlotSet
+        var slots = SlotSet()
         /// All slots that this peer owns. New members are asked about these.
-        var owned: SlotSet
+        var owned = SlotSet()
         var pending = SortedMap<PeerID, Request>()
         var reports = SortedMap<PeerID, SlotReport>()
     }
@@ -47,7 +47,7 @@ extension ReplicaMachine {
 
     /// Starts a new round for every slot that is being taken over.
     mutating func restartTakeover(after delay: Duration = .zero, _ effects: inout [Effect]) {
-        var round = Takeover(slots: SlotSet(), owned: SlotSet())
+        var round = Takeover()
         for slot in Slot.all where states[slot].rank == 0 {
             round.owned.insert(slot)
             guard states[slot].phase == .takingOver else { continue }
@@ -100,7 +100,7 @@ extension ReplicaMachine {
 
     mutating func advanceTakeover(isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         guard authority != .lapsed, let round = takeover else { return }
-        for (peer, request) in zip(round.pending.keys, round.pending.values) {
+        for (peer, request) in round.pending {
             guard case .due(let time) = request, time <= now else { continue }
             let slots = newMembers.contains(peer) ? round.owned : round.slots
             let id = ask(.report(slots, placement: placement.digest), of: peer, as: .takeoverReport(peer, slots), &effects)

@@ -110,11 +110,10 @@ extension ReplicaMachine {
             effects.append(.synchronize(peer))
             delay = configuration.disagreementRetry
         }
-        let retryAt = now + delay
         sources.change(peer) { source in
             guard source.urgentCall == id || source.backgroundCall == id else { return }
             if isUrgent { source.urgentCall = nil } else { source.backgroundCall = nil }
-            source.retryAt = retryAt
+            source.retryAt = now + delay
         }
 
         let current = request.slots.filter { states[$0].call == id }

@@ -96,7 +96,8 @@ package struct SlotExchange {
     package func summaries(of buckets: [BucketIndex], for other: PeerID, isComparable: (Slot) -> Bool) -> [BucketSummary] {
         let otherIndex = placement.index(of: other)
         return buckets.compactMap { bucket in
-            guard let slot = Slot(index: bucket.slot), isComparable(slot) else { return nil }
+            let slot = Slot(containing: bucket)
+            guard isComparable(slot) else { return nil }
             return store.summary(of: bucket, now: now) { holds(myIndex, $0, slot) && holds(otherIndex, $0, slot) }
         }
     }
@@ -124,6 +125,6 @@ package struct SlotExchange {
 extension PullRequest {
     /// Requests a single bucket, for a repair.
     package init(only bucket: BucketIndex) {
-        self.init(slots: Slot(index: bucket.slot).map { [$0] } ?? [], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
+        self.init(slots: [Slot(containing: bucket)], bucket: bucket.index % BucketIndex.perSlot, isBucketOnly: true)
     }
 }

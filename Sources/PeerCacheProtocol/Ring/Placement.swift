@@ -66,13 +66,6 @@ package struct Placement: Sendable {
         Placement(digest: digest, members: [member], ranks: 1, table: ContiguousArray(repeating: 0, count: Slot.count))
     }
 
-    private init(digest: UInt64, members: [PlacementMember], ranks: Int, table: ContiguousArray<UInt16>) {
-        self.digest = digest
-        self.members = members
-        self.ranks = ranks
-        self.table = table
-    }
-
     /// Orders members by ID. Duplicates are ordered by their other fields, so that the input order cannot affect the result.
     private static func precedes(_ left: PlacementMember, _ right: PlacementMember) -> Bool {
         if left.id != right.id { return left.id < right.id }

@@ -87,8 +87,8 @@ struct PlacementBuilder: ~Copyable {
 
     mutating func run() {
         for rank in 0..<ranks {
-            for peer in loads.indices { loads[peer] = 0 }
-            for zone in openInZone.indices { openInZone[zone] = 0 }
+            loads.update(repeating: 0)
+            openInZone.update(repeating: 0)
             for peer in peers { openInZone[peer.zone] += 1 }
             open = peers.count
             repairCursor = 0
