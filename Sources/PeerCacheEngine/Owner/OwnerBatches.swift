@@ -54,7 +54,7 @@ extension KeyOwner {
                     // Skip a key that has moved to another owner, so that the caller retries it there.
                     guard cluster.routing.isOwned(key.hash) else { return }
                     let result = await withCheckedContinuation { continuation in
-                        callers.joinLoad(key, of: cache, for: reply, isLate: true) { continuation.resume(returning: $0) }
+                        callers.joinLoad(key, of: cache, for: reply) { continuation.resume(returning: $0) }
                     }
                     if case .refused = result { throw EngineError(.overloaded, "\(TooManyLoads())", underlying: TooManyLoads()) }
                     // Fail the whole request. Otherwise, the caller would retry the key individually and run the loader again.

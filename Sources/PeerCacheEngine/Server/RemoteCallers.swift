@@ -93,12 +93,15 @@ package final class RemoteCallers: Sendable {
         abandon(leases)
     }
 
-    package func closed(_ connection: PeerConnection) {
+    /// Starts tracking a connection. Only this method creates entries, so a request that resumes after ``closed(_:)`` cannot leak one.
+    func opened(_ connection: PeerConnection) {
+        callers.withLock { if $0[ObjectIdentifier(connection)] == nil { $0[ObjectIdentifier(connection)] = Caller() } }
+    }
 
+    package func closed(_ connection: PeerConnection) {
         let caller = callers.withLock { $0.removeValue(forKey: ObjectIdentifier(connection)) }
         for (_, loads) in caller?.loads.sorted(by: { $0.key < $1.key }) ?? [] { abandon(loads) }
         abandon(caller?.leases ?? [:])
-
     }
 
     // MARK: Loads
@@ -107,13 +110,11 @@ package final class RemoteCallers: Sendable {
     /// - Parameters:
     ///   - known: The latest stamp that the caller knows for the key.
     ///   - offers: Whether the caller can load the key itself.
-    ///   - isLate: Whether this runs off the event loop, so the connection may have closed. ``meet(_:)`` must have been called.
     package func joinLoad(
-        _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, offers: Bool = false, isLate: Bool = false,
+        _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, offers: Bool = false,
         _ answer: @escaping SingleFlight.Waiter
     ) {
         let connection = ObjectIdentifier(reply.connection), request = reply.id
-        if !isLate { meet(reply.connection) }
         let entered = callers.withLock { $0[connection]?.enter(Load(cache: cache, waiter: 0), request) ?? nil }
         guard let ticket = entered else { return answer(.refused) }
         let waiter = cache.joinLoad(key, known: known, offers: offers) { result in
@@ -138,16 +139,10 @@ package final class RemoteCallers: Sendable {
         if !isRegistered { cache.loads.abandon(waiter, isHolder: false) }
     }
 
-    /// Starts tracking a connection until it closes. Call this on the connection's event loop.
-    func meet(_ connection: PeerConnection) {
-        callers.withLock { if $0[ObjectIdentifier(connection)] == nil { $0[ObjectIdentifier(connection)] = Caller() } }
-    }
-
     /// Registers a request whose loads will run in a task, and returns its ticket, or `nil` if too many keys are waiting. Call this on the
     /// connection's event loop, because the request may be cancelled before its first load begins.
     package func enter(_ cache: UntypedCache, for reply: Reply) -> UInt64? {
-        meet(reply.connection)
-        return callers.withLock { $0[ObjectIdentifier(reply.connection)]?.enter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
+        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.enter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
     }
 
     /// Returns whether the caller has neither cancelled the request nor disconnected.
@@ -194,8 +189,8 @@ package final class RemoteCallers: Sendable {
     @discardableResult
     package func start(_ reply: Reply, in tasks: TaskOwner? = nil, _ body: @escaping @Sendable () async -> Void) -> Bool {
         let isEntered = callers.withLock { callers in
-            guard callers[ObjectIdentifier(reply.connection), default: Caller()].taskCount < Self.tasksPerPeerMax else { return false }
-            callers[ObjectIdentifier(reply.connection), default: Caller()].taskCount += 1
+            guard let count = callers[ObjectIdentifier(reply.connection)]?.taskCount, count < Self.tasksPerPeerMax else { return false }
+            callers[ObjectIdentifier(reply.connection)]?.taskCount += 1
             return true
         }
         guard isEntered else {
@@ -219,8 +214,8 @@ package final class RemoteCallers: Sendable {
     /// loads or a busy connection must not block takeover requests.
     func beside(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
         let isEntered = callers.withLock { callers in
-            guard callers[ObjectIdentifier(connection), default: Caller()].besideCount < Self.besidePerPeerMax else { return false }
-            callers[ObjectIdentifier(connection), default: Caller()].besideCount += 1
+            guard let count = callers[ObjectIdentifier(connection)]?.besideCount, count < Self.besidePerPeerMax else { return false }
+            callers[ObjectIdentifier(connection)]?.besideCount += 1
             return true
         }
         guard isEntered else { return body() }

@@ -66,6 +66,7 @@ struct RequestServer: MessageHandler {
     func invalidated(_ invalidation: WireInvalidation, by other: PeerID) { coherence.received(invalidation, from: other) }
 
     func opened(_ connection: PeerConnection) {
+        callers.opened(connection)
         plugins.send(.connectionOpened(connection))
         removals.tagForwarder.opened(connection)
     }

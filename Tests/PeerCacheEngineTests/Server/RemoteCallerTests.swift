@@ -4,6 +4,7 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheTransport
+@testable import PeerCacheRPC
 import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
@@ -101,6 +102,22 @@ import PeerCacheTestTraits
             try await eventually("the loads run") { loader.running.count == 6 }
             connection.close(.leaving)
             try await eventually("all loads are cancelled") { loader.running.isEmpty && cache.core.loadsRunning == 0 }
+        }
+    }
+
+    /// A request that waited for a key lock resumes in a task, possibly after its connection has closed.
+    @Test func requestThatResumesAfterDisconnectIsNotTracked() async throws {
+        try await withCluster(of: 1) { peers in
+            let peer = peers[0], cache = peer.cache("c", key: String.self, value: String.self)
+            try await ScriptedPeer.join(peer, weight: 0) { scripted, connection in
+                let inbound = try #require(peer.cluster.directory.connection(to: scripted.id))
+                let reply = Reply(id: 1, connection: inbound)
+                let ticket = try #require(peer.engine.callers.enter(cache.core, for: reply))
+                connection.close(.leaving)
+                try await eventually("the connection is closed") { !peer.engine.callers.isAwaited(ticket, for: reply) }
+                #expect(peer.engine.callers.enter(cache.core, for: reply) == nil)
+                #expect(!peer.engine.callers.start(reply) {})
+            }
         }
     }
 }
