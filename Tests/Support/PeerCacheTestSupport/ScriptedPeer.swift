@@ -1,5 +1,5 @@
 import NIOCore
-import PeerCache
+@testable import PeerCache
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
@@ -44,7 +44,7 @@ final class ScriptedPeer: Sendable {
         _ body: (ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let address = try #require(peer.address.flatMap { PeerAddress($0) })
-        let peerID = try #require(PeerID(peer.id))
+        let peerID = peer.cluster.me
         let scripted = try ScriptedPeer(
             id: PeerID(high: 0, low: .random(in: .min ... .max)), seed: address, weight: weight, group: group, script: script,
             answer: answer)
