@@ -4,7 +4,7 @@
 // - A write goes through `Client.swift`, `OwnerWrites.swift` and `OwnerReplication.swift`.
 // - A membership change starts in `PlacementUpdater.swift`, and ``Replicator`` then moves the slots.
 //
-// The engine does not depend on the optional features. They attach through the protocols in `Plugin.swift`.
+// The engine imports no feature module, although it has branches for strict caches and regions. Features attach through `Plugin.swift`.
 
 @_exported public import PeerCacheNearCache
 @_exported public import PeerCacheRPC

@@ -64,7 +64,7 @@ package final class SingleFlight: Sendable {
         var isKept = false
         /// Whether the waiter can load the key itself.
         var canLoad = false
-        /// Finds or loads the value, and stores it.
+        /// Finds or loads the value, and stores it. For a primary-backup cache, this calls `KeyOwner.findOrLoad`.
         package let load: @Sendable (_ lease: Stamp) async -> LoadResult
         /// Returns another load for the waiter if the result of this one is too old for it.
         var retryIfStale: (@Sendable (LoadedValue) -> Miss?)?
