@@ -88,9 +88,7 @@ extension Cache {
             return values.compactMap { index, value in value.map { (keys[index], $0) } }
         } catch { throw PeerCacheError.reporting(error, in: core) }
     }
-}
 
-extension Cache {
     /// Adds a value to the result. Unless an equal key is already present, this takes a single lookup.
     @inlinable
     func put(_ value: Value, for key: Key, into values: inout [Key: Value]) throws {
@@ -114,9 +112,7 @@ extension Cache {
                 "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: core.keysAreSecret)) was requested in two Unicode forms. "
                     + "They are different keys, although Swift treats them as equal. Normalise keys from external input."))
     }
-}
 
-extension Cache {
     /// Stores several values. If only the owner has to acknowledge a write, this sends one request per owner and 1,024 keys. Otherwise the
     /// values are written like ``set(_:_:ttl:)``, 64 at a time.
     ///

@@ -157,9 +157,7 @@ public struct CacheOptions: Sendable, Hashable {
         try check(.zero...year ~= staleFor, "staleFor", staleFor, "use zero...365 days")
         try check(.zero...year ~= absentFor, "absentFor", absentFor, "use zero...365 days")
     }
-}
 
-extension CacheOptions {
     /// What a cache sends to ``CachePeerConfiguration/otherRegions`` after a write.
     public enum AcrossRegions: Hashable, Sendable {
         /// Sends nothing, so each region has independent values.

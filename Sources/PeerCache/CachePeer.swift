@@ -199,9 +199,7 @@ public final class CachePeer: Service, Sendable {
         types.hasObjects = ValueType.hasObjects(Value.self)
         return Cache(core: register(name, options: options, types: types, loader: loader), codec: codec)
     }
-}
 
-extension CachePeer {
     /// Registers a cache that stores `Codable` values as JSON. Bytes, strings and buffers have their own overloads, which do not use JSON.
     public func cache<Key: CacheKey, Value: Codable & Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, options: CacheOptions = .init(),

@@ -131,9 +131,7 @@ public struct CachePeerConfiguration: Sendable {
             ? "the limit is \(limit): raise \(names.valueBytesMax) on all peers"
             : "the limit is \(limit), an eighth of the store, which has three quarters of \(names.memory): raise \(names.memory) on all peers"
     }
-}
 
-extension CachePeerConfiguration {
     /// Whether a process stores a share of the keys or only uses the caches.
     public enum Role: Sendable, Hashable {
         /// A full member, which stores and serves its share of the keys.

@@ -36,6 +36,7 @@ public enum ReadSource: String, Sendable, Hashable, Codable {
     /// No source had a value, including the loader if there is one.
     case absent
 }
+
 extension MissReason {
     init(_ miss: WireMiss) {
         self =
@@ -61,7 +62,6 @@ extension MissReason {
         case .ownerLost: .ownerLost
         }
     }
-
 }
 
 extension Cache {

@@ -136,7 +136,6 @@ package final class Cluster: Sendable {
             return isConnected(to: other) || tasks.isStopped
         }
     }
-
 }
 
 extension PeerConnection {

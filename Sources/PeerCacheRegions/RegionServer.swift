@@ -53,7 +53,6 @@ package struct RegionServer: Plugin {
             switch stored.status {
             case .notOwner: reply.send(cluster.notOwner)
             case .overtaken: reply.refuse(.overtaken)
-
             default: self.answer(reply, cache, key, at: stored.stamp, wasWritten)
             }
         }

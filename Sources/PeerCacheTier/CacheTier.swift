@@ -71,7 +71,6 @@ package final class CacheTier: BackingStore {
         loaded.isStored = owner.fill(.value(loaded.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
         return .found(loaded)
     }
-
 }
 
 extension Tier {

@@ -18,7 +18,6 @@ extension CachePeerConfiguration {
 }
 
 extension CachePeer {
-
     /// Logs each piece of advice once. Only the owner of the first slot does this, on behalf of the whole cluster.
     func logAdvice() {
         guard let first = Slot(index: 0), cluster.routing.placement.owner(of: first) == cluster.me else { return }

@@ -61,7 +61,6 @@ final class ClusterCollector: Sendable {
             }
             return statuses
         }
-
     }
 
     private func ask(_ other: PeerID) async -> PeerStatus? {

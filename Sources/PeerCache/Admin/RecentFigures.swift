@@ -158,7 +158,6 @@ final class RecentFigures: Sendable {
     }
 
     private func topKeys(_ figures: PeerFigures, window: Double) -> [PeerStatus.HotKey] {
-
         // At a steady rate, a count with a half-life of 30 s equals the reads of 30 s / ln 2 = 43.3 s. A peer that started more recently
         // has counted for a shorter time.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)

@@ -34,7 +34,6 @@ final class EverywhereValues: Plugin {
             values.all.append(value)
             return value
         }
-
     }
 
     func handle(_ event: PluginEvent) {

@@ -80,5 +80,4 @@ struct LockServer: Plugin {
             reply.send(.ok)
         }
     }
-
 }

@@ -29,7 +29,6 @@ final class PeerMetrics: Sendable {
     func note(_ figures: PeerFigures) {
         recent.note(figures)
         redisPorts.sample()
-
     }
 
     func cache(_ name: String) -> CacheMetrics {

@@ -61,5 +61,4 @@ extension CachePeer {
             "No other peers found; running as a single node. If unexpected, compare `discovery`, `cluster` and `security` on all peers",
             metadata: [LogKey.address.rawValue: "\(sources)"])
     }
-
 }

@@ -107,5 +107,4 @@ extension CachePeer {
         case .limitTooSmall, .invalidShards, .cacheNameTooLong, .noMemory: "\(error)"
         }
     }
-
 }

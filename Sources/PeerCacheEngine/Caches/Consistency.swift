@@ -50,7 +50,6 @@ package struct Lease: Sendable {
     package var placement: UInt64
     /// Cached entries with this stamp or an older one are ignored. Zero accepts any entry.
     package var replaced = Stamp.zero
-
 }
 
 /// The result of a completed write.

@@ -1,5 +1,4 @@
 extension WireMiss {
-
     init(_ cause: KeyFate) {
         self =
             switch cause {

@@ -90,7 +90,6 @@ extension UntypedCache {
         pendingRemovals.forget(key, of: self, upTo: mark)
         return written
     }
-
 }
 
 /// Routes an operation to the key's owner, and retries it at the successor if the owner fails. ``CallerOperation`` makes the decisions.
@@ -331,7 +330,6 @@ extension FastCache {
         }
         return nil
     }
-
 }
 
 // MARK: Writes

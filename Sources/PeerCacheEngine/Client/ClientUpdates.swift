@@ -47,7 +47,6 @@ extension UntypedCache {
             "Cache \"\(name)\" is strict (readFrom + ackedBy > copies), so it does not support atomic updates. Use a fast cache "
                 + "for values that are updated in place, with copies 3 and ackedBy 2 if they must survive a crash.")
     }
-
 }
 
 extension FastCache {
@@ -127,5 +126,4 @@ extension FastCache {
             .overtaken,
             EngineError(.overloaded, "Cache \"\(cache.name)\": the update failed after repeated conflicts. Nothing was changed."))
     }
-
 }

@@ -158,7 +158,6 @@ extension UntypedCache {
         if found.ttlMilliseconds == 0 { counters.add(.expiredHits) }
         return found
     }
-
 }
 
 // MARK: On the wire

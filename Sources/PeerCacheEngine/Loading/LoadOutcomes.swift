@@ -107,7 +107,6 @@ extension KeyOwner {
     /// Shortens the TTL of a value that was loaded within `sourceLag` of a removal. The database may not have received the write yet,
     /// especially one from another region, so the value must be reloaded once the lag has passed.
     func limited(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
-
         var removed = cache.store.cacheFloor(cache.index)
         if let info = key.withView(cache.heldInfo), info.isTombstone, !info.isAbsence { removed = max(removed, info.stamp) }
         guard removed > .zero else { return content }

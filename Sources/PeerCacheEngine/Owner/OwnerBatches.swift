@@ -97,7 +97,6 @@ extension KeyOwner {
         cache.counters.add(.served, UInt64(left.count))
         request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: left), firstStamp: first))
     }
-
 }
 
 /// Builds the body of a `getMany` response. Keys that the caller must read individually are omitted.

@@ -293,5 +293,4 @@ extension UntypedCache {
             return .failed(error)
         }
     }
-
 }

@@ -86,5 +86,4 @@ extension KeyOwner {
             guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }
     }
-
 }

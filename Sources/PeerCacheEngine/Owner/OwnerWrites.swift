@@ -174,7 +174,6 @@ extension KeyOwner {
     package var unconfirmed: EngineError {
         EngineError(.indeterminate, "Fewer than \(cache.options.ackedBy) replicas acknowledged the write in time.")
     }
-
 }
 
 extension HeldKey {

@@ -41,7 +41,6 @@ package enum ContentView {
     case value(UnsafeRawBufferPointer, ttl: Duration?, WriteKind, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0))
     case tombstone(version: UInt64?)
     case absence(ttl: Duration)
-
 }
 
 /// The action that an update has decided to take on a key.
@@ -58,7 +57,6 @@ package enum Change: Sendable {
         package static let tags = Kept(rawValue: 2)
 
         package init(rawValue: UInt8) { self.rawValue = rawValue }
-
     }
 }
 
