@@ -120,7 +120,7 @@ final class TagRemovalForwarder: Sendable {
     /// Queues records without waiting for an answer. Returns false if the connection's queue is full.
     private func post(_ records: [TagRemovalRecord], of cache: UntypedCache, to connection: PeerConnection) -> Bool {
         guard connection.record.hasLegacyTags else {
-            return records.batches(of: WireTagRemovals.countMax).allSatisfy { batch in
+            return records.slices(of: WireTagRemovals.countMax).allSatisfy { batch in
                 connection.post(cache.message(.removeTags(RemovalScope()), body: WireTagRemovals(records: Array(batch)).bytes))
             }
         }

@@ -48,7 +48,7 @@ extension UntypedCache {
         } send: { attempt, member in
             let scope = RemovalScope(placement: attempt.placement, isFromRegion: isFromRegion)
             guard !member.hasLegacyTags else { return await self.sendLegacyRemoval(of: tags, scope, attempt, to: member.id, in: target) }
-            for batch in tags.batches(of: WireTagRemovals.countMax) {
+            for batch in tags.slices(of: WireTagRemovals.countMax) {
                 let body = WireTagRemovals(records: attempt.records(for: batch), recipients: attempt.recipients(caller: target.me)).bytes
                 guard await attempt.send(self.message(.removeTags(scope), body: body), to: member.id, in: target) else { return false }
             }
@@ -66,7 +66,7 @@ extension UntypedCache {
     private func sendLegacyRemoval(
         of tags: [HashedTag], _ scope: RemovalScope, _ attempt: ClusterRemoval.Attempt, to member: PeerID, in target: Cluster
     ) async -> Bool {
-        for window in tags.batches(of: LegacyTags.countMax).batches(of: Self.legacyRequestsInFlightMax) {
+        for window in tags.slices(of: LegacyTags.countMax).slices(of: Self.legacyRequestsInFlightMax) {
             let isAcknowledged = await withTaskGroup(of: Bool.self) { group in
                 for batch in window {
                     let message = message(.removeLegacyTags(ValueTags(batch), upTo: attempt.stamp, scope))
@@ -86,11 +86,4 @@ extension ClusterRemoval.Attempt {
     }
 
     fileprivate func recipients(caller: PeerID) -> [UInt32] { [caller.originTag] + members.map(\.id.originTag) }
-}
-
-extension Array {
-    /// Splits the array into consecutive slices of at most `size` elements.
-    package func batches(of size: Int) -> [ArraySlice<Element>] {
-        stride(from: 0, to: count, by: size).map { self[$0..<Swift.min(count, $0 + size)] }
-    }
 }

@@ -124,5 +124,5 @@ extension SortedMap<PeerID, SlotSet> {
 
 extension Array {
     /// Splits the array into consecutive slices of at most `size` elements.
-    func slices(of size: Int) -> [ArraySlice<Element>] { stride(from: 0, to: count, by: size).map { self[$0...].prefix(size) } }
+    package func slices(of size: Int) -> [ArraySlice<Element>] { stride(from: 0, to: count, by: size).map { self[$0...].prefix(size) } }
 }
