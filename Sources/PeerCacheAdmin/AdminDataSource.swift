@@ -22,8 +22,6 @@ package protocol AdminDataSource: Sendable {
 
 /// The result of a lookup on the key page. Its properties mirror those of the public `KeyExplanation`.
 package struct KeyReport: Sendable {
-    package enum Source: Sendable { case near, own, peer, fallback, loaded, absent }
-
     package struct Event: Sendable {
         package var loss: WireMiss?
         package var millisecondsAgo: Int64?
@@ -42,12 +40,12 @@ package struct KeyReport: Sendable {
     package var stamp: String?
     package var ttlLeftMilliseconds: Int64?
     package var hasNearCopy: Bool
-    package var lastRead: Source?
+    package var lastRead: ValueSource?
     package var lastEvent: Event?
 
     package init(
         slot: Int, owner: String? = nil, replicas: [String], answeredBy: String? = nil, isHeld: Bool, stamp: String? = nil,
-        ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: Source? = nil, lastEvent: Event? = nil
+        ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: ValueSource? = nil, lastEvent: Event? = nil
     ) {
         (self.slot, self.owner, self.replicas, self.answeredBy, self.isHeld) = (slot, owner, replicas, answeredBy, isHeld)
         (self.stamp, self.ttlLeftMilliseconds, self.hasNearCopy, self.lastRead) = (stamp, ttlLeftMilliseconds, hasNearCopy, lastRead)

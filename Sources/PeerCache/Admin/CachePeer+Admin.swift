@@ -52,29 +52,15 @@ private struct PeerAdminSource: AdminDataSource {
 
     func report(key: [UInt8], in name: String) async throws(KeyProblem) -> KeyReport {
         guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
+        let key = cache.key(key), lastRead = cache.trail.last(key.hash)
         let found: KeyExplanation
-        do { found = try await KeyExplanation(of: cache.key(key), in: cache) } catch {
+        do { found = try await KeyExplanation(of: key, in: cache) } catch {
             throw KeyProblem(message: error.coded?.message ?? "\(error)")
         }
         return KeyReport(
             slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isHeld: found.isHeld,
-            stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy,
-            lastRead: found.lastRead.map(KeyReport.Source.init),
+            stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy, lastRead: lastRead,
             lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) })
-    }
-}
-
-extension KeyReport.Source {
-    fileprivate init(_ source: ReadSource) {
-        self =
-            switch source {
-            case .near: .near
-            case .own: .own
-            case .peer: .peer
-            case .fallback: .fallback
-            case .loaded: .loaded
-            case .absent: .absent
-            }
     }
 }
 

@@ -111,7 +111,7 @@ extension AdminPage {
     }
 }
 
-extension KeyReport.Source {
+extension ValueSource {
     fileprivate var words: String {
         switch self {
         case .near: "served from the near cache"

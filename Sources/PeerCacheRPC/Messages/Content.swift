@@ -111,9 +111,6 @@ package struct KeyView {
     package init(bytes: UnsafeRawBufferPointer, hash: UInt64) { (self.bytes, self.hash) = (bytes, hash) }
 }
 
-/// Identifies where the result of a read came from. The public `ReadSource` documents the cases.
-package enum ValueSource: UInt64, Sendable { case near, own, peer, fallback, loaded, absent }
-
 extension Duration {
     /// Creates a duration from milliseconds, clamping values above `Int64.max`.
     package init(milliseconds: UInt64) { self = .milliseconds(Int64(clamping: milliseconds)) }
