@@ -123,8 +123,7 @@ extension Cache {
         do {
             var pairs: [UntypedCache.Pair] = []
             for (key, value) in values {
-                let bytes = try await prepare(key), encoded: ByteBuffer
-                do { encoded = try codec.encode(value) } catch { throw encodingFailed(error) }
+                let bytes = try await prepare(key), encoded = try encode(value)
                 pairs.append(UntypedCache.Pair(key: core.key(bytes), value: encoded))
             }
             try await core.writeMany(pairs, ttl: ttl ?? core.options.ttl, jitter: ttl == nil ? core.jitter : .none, since: began)

@@ -31,8 +31,7 @@ extension Cache {
             var value = decoded(found)
             let result = try change(&value)
             guard let value else { return (found == nil ? .keep : .write(.tombstone()), result) }
-            let encoded: ByteBuffer
-            do { encoded = try codec.encode(value) } catch { throw encodingFailed(error) }
+            let encoded = try encode(value)
             guard let found, ttl == nil else {
                 let newTTL = core.ttl(ttl, core.hash(bytes))
                 return (.write(.value(encoded, ttl: newTTL, isFill: false), keeps: found == nil ? [] : .tags), result)

@@ -85,10 +85,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     func write(_ key: Key, _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
         let bytes = key.keyBytes, deadline = try await core.prepare(bytes)
-        let encoded: ByteBuffer
-        do { encoded = try codec.encode(value) } catch {
-            throw encodingFailed(error)
-        }
+        let encoded = try encode(value)
         let key = core.key(bytes), token = core.nearToken(key.hash), ttl = core.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await core.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable else { return }
@@ -96,8 +93,11 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         keepNear(NearBox(value), key, encoded, stamp: written.stamp, ttlMilliseconds: remaining, tags: tags, token: token, isWrite: true)
     }
 
-    func encodingFailed(_ error: any Error) -> PeerCacheError {
-        PeerCacheError(.encodingFailed, "Cache \"\(name)\": the codec \"\(codec.name)\" failed to encode the value.", underlying: error)
+    func encode(_ value: Value) throws -> ByteBuffer {
+        do { return try codec.encode(value) } catch {
+            throw PeerCacheError(
+                .encodingFailed, "Cache \"\(name)\": the codec \"\(codec.name)\" failed to encode the value.", underlying: error)
+        }
     }
 
     /// Removes a key. Once this returns, the owner no longer has the value, and no load that started earlier can restore it. The removal
