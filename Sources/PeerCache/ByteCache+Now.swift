@@ -63,9 +63,7 @@ extension ByteCache {
             case .keep: return result
             case .remove: content = .tombstone()
             case .store(let value, let ttl, let tags): content = .value(value, ttl: life(ttl), isFill: false, tags: tags)
-            case .replace(let value):
-                content = .value(
-                    value, ttl: found?.ttlMilliseconds.map(Duration.init(milliseconds:)), isFill: false, tags: found?.tags ?? .empty)
+            case .replace(let value): content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
             }
             if case .value(let value, _, _, _) = content, value.readableBytes > core.cluster.valueBytesMax { return nil }
             let current = Look(found: found, guardStamp: found?.stamp ?? guardStamp)

@@ -202,7 +202,7 @@ package struct ByteCache: Sendable {
 
 extension ByteCache.Held {
     init(_ found: Found) {
-        self.init(value: found.bytes, ttl: found.ttlMilliseconds.map(Duration.init(milliseconds:)), stamp: found.stamp)
+        self.init(value: found.bytes, ttl: found.ttl, stamp: found.stamp)
         tags = found.tags
     }
 }

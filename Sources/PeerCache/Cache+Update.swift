@@ -55,7 +55,7 @@ extension Cache {
         let newTTL = ttl ?? core.options.ttl
         return try await change(key.keyBytes) { found in
             guard let found, let value = decoded(found) else { return (.keep, nil) }
-            let remaining = found.ttlMilliseconds.map(Duration.init(milliseconds:))
+            let remaining = found.ttl
             let isLongEnough =
                 if let remaining, let newTTL { remaining <= newTTL && remaining > newTTL / 8 * 7 } else { remaining == newTTL }
             return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: newTTL, isFill: false), keeps: .tags), value)

@@ -8,6 +8,8 @@ package struct Outbox: Sendable {
         package let hash: UInt64
         /// The stamp of the latest change to the key.
         package var stamp: Stamp
+
+        package var hashedKey: HashedKey { HashedKey(bytes: key.bytes, hash: hash) }
     }
     /// A cache that was cleared. All of its entries up to this stamp are invalid.
     package struct Floor: Sendable {

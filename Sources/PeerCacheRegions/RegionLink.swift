@@ -258,8 +258,7 @@ package final class RegionLink: Sendable {
             for change in batch.changes {
                 guard let cache = caches[change.key.cache] else { continue }
                 group.addTask {
-                    let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
-                    let answer = await observer.outdate(key, of: cache)
+                    let answer = await observer.outdate(change.hashedKey, of: cache)
                     if answer == .none { return .init(changes: [change]) }
                     if cache.options.sendsValuesToRegions {
                         _ = self.followers.withLock(\.self).start { await self.follow(change, of: cache, after: answer, observer) }
@@ -278,7 +277,7 @@ package final class RegionLink: Sendable {
     private func follow(
         _ change: Outbox.Change, of cache: UntypedCache, after answer: RegionAnswer, _ observer: RemoteRegion
     ) async {
-        let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
+        let key = change.hashedKey
         var answer = answer, reply = answer
         for _ in 0..<Self.asksMax {
             if reply.isForLater, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
@@ -327,10 +326,9 @@ package final class RegionLink: Sendable {
 
     /// Returns the value of a write if this peer still owns the key, the value has not been replaced, and it fits in one frame.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
-        let key = HashedKey(bytes: change.key.bytes, hash: change.hash)
-        guard cluster.routing.isOwned(key.hash), let found = cache.held(key), found.stamp <= change.stamp,
+        guard cluster.routing.isOwned(change.hash), let found = cache.held(change.hashedKey), found.stamp <= change.stamp,
             found.bytes.readableBytes <= WireLimits.chunkBytes
         else { return nil }
-        return .value(found.bytes, ttl: found.ttlMilliseconds.map(Duration.init(milliseconds:)), isFill: false, tags: found.tags)
+        return .value(found.bytes, ttl: found.ttl, isFill: false, tags: found.tags)
     }
 }

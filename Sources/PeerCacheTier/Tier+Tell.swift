@@ -131,13 +131,13 @@ extension Tier {
     /// the store may already have the new value. Tagged values also become tombstones, because only the peers know which tags were removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierNames, state: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
-        guard let found = cache.held(HashedKey(bytes: change.key.bytes, hash: change.hash)), found.tags.isEmpty else {
+        guard let found = cache.held(change.hashedKey), found.tags.isEmpty else {
             return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.removalFor)
         }
         let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView), end: end, types: cache.typeFingerprint, state: state)
-        let lifetime = found.ttlMilliseconds.map { min(Duration(milliseconds: $0), keepFor) } ?? keepFor
+        let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor
         return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.lateFor)
     }
 

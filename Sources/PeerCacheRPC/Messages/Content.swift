@@ -82,6 +82,9 @@ package struct Found: Sendable {
         (self.source, self.isCacheable, self.tags) = (source, isCacheable, tags)
     }
 
+    /// The remaining TTL as a duration, or `nil` if the value does not expire.
+    package var ttl: Duration? { ttlMilliseconds.map(Duration.init(milliseconds:)) }
+
     package func withTags(if isWanted: Bool) -> Found {
         var found = self
         if !isWanted { found.tags = .empty }
