@@ -234,7 +234,7 @@ extension Cache {
         if let value = value(of: found, key, token: token) { return value }
         // Treat a value that cannot be decoded as a miss: remove it and load it again.
         let deadline = core.loader == nil ? began + core.cluster.callTimeout : .max
-        let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: found, key) }
+        let stored = try await Deadline.limit(to: deadline) { try await core.replace(undecodable: key) }
         guard let stored else { return nil }
         if let value = value(of: stored, key, token: token) { return value }
         // This process cannot decode the owner's format, as happens during a deploy that changes the type. Load the value locally.

@@ -117,13 +117,7 @@ package final class Tier: Plugin {
 
         init(_ waiter: CheckedContinuation<Output?, Never>) { self.waiter = Lock(waiter) }
 
-        func give(_ output: Output?) {
-            let waiter = waiter.withLock { waiter in
-                defer { waiter = nil }
-                return waiter
-            }
-            waiter?.resume(returning: output)
-        }
+        func give(_ output: Output?) { waiter.withLock { $0.take() }?.resume(returning: output) }
     }
 
     // MARK: The connection

@@ -62,7 +62,7 @@ extension UntypedCache {
     }
 
     /// Removes a value that cannot be decoded, and loads the key again.
-    package func replace(undecodable found: Found, _ key: HashedKey) async throws -> Found? {
+    package func replace(undecodable key: HashedKey) async throws -> Found? {
         // The tombstone supersedes the entry on all replicas, and the following load gets a still higher stamp.
         _ = try await consistency.write(.tombstone(), to: key)
         return try await read(key, after: .undecodable)

@@ -82,8 +82,7 @@ package struct KeyOwner: KeyHolder {
 
     /// Returns the stored value of a key for a caller in this process.
     package func held(_ key: HashedKey) -> Found? {
-        guard var found = cache.held(key) else { return nil }
-        found.isCacheable = true
+        guard let found = cache.held(key) else { return nil }
         cache.refreshIfDue(key, found)
         return found
     }
