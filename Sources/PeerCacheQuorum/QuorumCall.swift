@@ -77,8 +77,7 @@ final class QuorumCall: Sendable {
         let (waiter, fetching) = state.withLock { state -> (CheckedContinuation<Outcome, Never>?, UInt64?) in
             guard state.outcome == nil else { return (nil, nil) }
             state.outcome = outcome
-            defer { state.waiter = nil }
-            return (state.waiter, state.fetching)
+            return (state.waiter.take(), state.fetching)
         }
         if let fetching { cluster.tasks.cancel(fetching) }
         waiter?.resume(returning: outcome)

@@ -44,8 +44,7 @@ final class ClusterCollector: Sendable {
     private func answer(_ status: ClusterStatus) {
         let waiting = state.withLock { state in
             state.latest = (status, ClusterClock.monotonicNanoseconds)
-            defer { state.waiting = [] }
-            return state.waiting
+            return exchange(&state.waiting, with: [])
         }
         for waiter in waiting { waiter.resume(returning: status) }
     }

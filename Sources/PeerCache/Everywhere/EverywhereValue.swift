@@ -181,7 +181,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 // Take the stamp inside the task, because the task may start late and an earlier stamp would lose to an older load. The
                 // stamp exceeds the current one, so that the result replaces the current value.
                 let held = self.state.withLock { $0.machine.held }
-                let stamp = Stamp(clock: cluster.clock.mint(above: held.clock), origin: cluster.me.originTag)
+                let stamp = cluster.mint(above: held)
                 do { self.loaded(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
                     self.failed(number, error)
                 }

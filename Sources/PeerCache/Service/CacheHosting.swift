@@ -13,9 +13,7 @@ struct CacheHosting: Plugin {
         // Observers store no values, so they have nothing to host.
         guard connection.role == .peer else { return }
         let known = caches.filter { $0.scheme == nil && $0.failure == nil }.map { WireCache($0, isRelayed: isRelayed) }
-        for start in stride(from: 0, to: known.count, by: WireCaches.countMax) {
-            connection.post(Message(.introduce, body: WireCaches.bytes(known[start..<min(known.count, start + WireCaches.countMax)])))
-        }
+        for batch in known.slices(of: WireCaches.countMax) { connection.post(Message(.introduce, body: WireCaches.bytes(batch))) }
     }
 
     static func introduce(_ cache: UntypedCache, isRelayed: Bool = false) {
