@@ -18,12 +18,13 @@ extension Cluster {
         return clock.mint(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
     }
 
+    /// Returns the time since `stamp`, or zero if it is in the future.
+    package func ageMilliseconds(of stamp: Stamp) -> UInt64 { max(milliseconds, stamp.milliseconds) - stamp.milliseconds }
+
     /// Returns the remainder of a TTL that started at `stamp`, in milliseconds. It is rounded down so that no copy outlives the TTL.
     package func millisecondsLeft(of ttl: Duration?, since stamp: Stamp) -> UInt64? {
         guard let ttl else { return nil }
-        let whole = UInt64(max(0, ttl.nanosecondsSaturating) / 1_000_000)
-        let now = milliseconds
-        let age = now > stamp.milliseconds ? now - stamp.milliseconds : 0
+        let whole = UInt64(max(0, ttl.nanosecondsSaturating) / 1_000_000), age = ageMilliseconds(of: stamp)
         return whole > age ? whole - age : 0
     }
 

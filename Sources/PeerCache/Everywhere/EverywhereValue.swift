@@ -90,8 +90,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// The age of the value that readers see, or nil if that is the initial one.
     var ageMilliseconds: UInt64? {
         let stamp = stamp
-        let now = cluster.milliseconds
-        return stamp > .zero ? now - min(now, stamp.milliseconds) : nil
+        return stamp > .zero ? cluster.ageMilliseconds(of: stamp) : nil
     }
 
     /// Returns the current object, retained. This is the slow path for a reader that cannot get an epoch record.

@@ -122,8 +122,7 @@ extension UntypedCache {
 
     /// Returns the value's TTL measured from its stamp, instead of from now.
     package func ttl(of found: Found) -> Duration? {
-        let now = cluster.milliseconds
-        let age = now > found.stamp.milliseconds ? now - found.stamp.milliseconds : 0
+        let age = cluster.ageMilliseconds(of: found.stamp)
         return found.ttlMilliseconds.map { Duration(milliseconds: $0.addingReportingOverflow(age).partialValue) }
     }
 }
