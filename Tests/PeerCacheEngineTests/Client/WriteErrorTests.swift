@@ -122,7 +122,9 @@ import PeerCacheTestTraits
                 { try await cache.set(1, "v") }, { try await cache.remove(1) }, { try await cache.update(1) { $0 = "v" } },
             ]
             for write in writes {
-                try await eventually("there is a connection") { core.directory.connection(to: owner.id)?.isClosed == false }
+                try await eventually("there is a connection") {
+                    core.directory.connection(to: owner.id)?.state.withLock(\.isClosed) == false
+                }
                 let closedConnection = try #require(core.directory.connection(to: owner.id)), errors = core.counters.value(.peerErrors)
                 closedConnection.closed()
                 let writing = Task { try await write() }

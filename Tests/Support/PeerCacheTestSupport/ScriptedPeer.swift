@@ -3,6 +3,7 @@ import NIOCore
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
+import PeerCacheRPC
 import PeerCacheTransport
 import Testing
 
