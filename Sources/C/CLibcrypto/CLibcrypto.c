@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-// As <openssl/evp.h>, <openssl/provider.h>, <openssl/crypto.h> and <openssl/err.h> declare them, with `void` for types of which only addresses are seen.
+// These declarations match <openssl/evp.h>, <openssl/provider.h>, <openssl/crypto.h> and <openssl/err.h>, with `void` in place of opaque types.
 #define FUNCTIONS(F) \
     F(int, OPENSSL_init_crypto, (uint64_t options, const void *settings)) \
     F(void, ERR_clear_error, (void)) \
@@ -44,7 +44,7 @@
 FUNCTIONS(DECLARE)
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
-// What is below is written once, by `load`.
+// `load` writes the following variables once.
 static char problem[256];
 static void *context;
 static void *aes_256_gcm;
@@ -65,9 +65,9 @@ static void load(void) {
         return; \
     }
     FUNCTIONS(FIND)
-    // Connections live on while the process ends; the library's clean-up would take from under them what they use.
+    // Disable OpenSSL's exit handler, because it would free state that connections still use while the process exits.
     OPENSSL_init_crypto(NO_ATEXIT, NULL);
-    // A context of our own: what the system's configuration leaves out, or the program changes in its own, stays as peers need it.
+    // Use a private context, so that neither the system's nor the application's OpenSSL configuration can disable algorithms that peers need.
     context = OSSL_LIB_CTX_new();
     if (context && OSSL_PROVIDER_load(context, "default")) aes_256_gcm = EVP_CIPHER_fetch(context, "AES-256-GCM", NULL);
     if (!aes_256_gcm) snprintf(problem, sizeof problem, "libcrypto has no AES-256-GCM");
@@ -78,7 +78,7 @@ const char *peercache_libcrypto_problem(void) {
     return problem[0] ? problem : NULL;
 }
 
-// Whoever else uses the library on this thread must not take an error of ours for his own.
+// Clears the thread's error queue after a failure, so that other users of OpenSSL do not mistake our errors for theirs.
 static bool checked(bool succeeded) {
     if (!succeeded) ERR_clear_error();
     return succeeded;
@@ -122,7 +122,7 @@ void peercache_aes_gcm_free(void *cipher) {
     if (cipher) EVP_CIPHER_CTX_free(cipher);
 }
 
-// All but the tag. The key and the direction stay as they are.
+// Encrypts or decrypts the input without handling the tag. The cipher keeps its key and direction.
 static bool crypt(
     void *cipher, const void *nonce, const void *associated, size_t associated_count, const void *input, size_t count, void *output) {
     int written = 0;
@@ -146,7 +146,7 @@ bool peercache_aes_gcm_seal(
 bool peercache_aes_gcm_open(
     void *cipher, const void *nonce, const void *associated, size_t associated_count, const void *input, size_t count, void *output) {
     int written = 0;
-    // The library copies the tag, and takes its address without `const`.
+    // The cast is safe: OpenSSL takes a non-const pointer, but only copies the tag.
     void *tag = (unsigned char *)input + count;
     return cipher && checked(
         crypt(cipher, nonce, associated, associated_count, input, count, output) && EVP_CIPHER_CTX_ctrl(cipher, SET_TAG, TAG_BYTES, tag) == 1

@@ -18,7 +18,7 @@ int peercache_add_decimals(const char *number, const char *increment, char *sum,
     if (!parse(number, &a)) return 1;
     if (!parse(increment, &b)) return 2;
     a += b;
-    // Longer ones are no numbers that people count with.
+    // Reject sums that are too large to be realistic counter values.
     if (isnan(a) || isinf(a) || fabsl(a) > 1e40L) return 3;
     int count = snprintf(sum, room, "%.17Lf", a);
     if (count < 0 || (size_t)count >= room) return 3;

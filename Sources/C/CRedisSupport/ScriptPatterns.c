@@ -17,7 +17,7 @@ enum {
     steps_per_check = 1 << 14,
     /// Bounds the use of the C stack. Each capture and each repetition in a pattern adds a level.
     depth_max = 200,
-    /// Lengths of captures that have no text.
+    /// Special lengths for captures that have no text.
     capture_open = -1,
     capture_position = -2,
 };
@@ -30,7 +30,7 @@ typedef struct {
 typedef struct {
     lua_State *lua;
     const char *text, *text_end;
-    /// Without its anchor. As in Lua 5.1, it ends at the first zero byte.
+    /// The pattern without its anchor. As in Lua 5.1, it ends at the first zero byte.
     const char *pattern;
     bool is_anchored;
     size_t steps;
@@ -105,7 +105,7 @@ static bool matches_class(matcher *matcher, const char *class, size_t length, un
 
 // MARK: Pattern items
 //
-// Each function returns the position in the text behind its match, or NULL if there is none.
+// Each function returns the position in the text after its match, or NULL if there is none.
 
 static const char *match_from(matcher *matcher, const char *at, const char *pattern, int depth);
 
@@ -219,7 +219,7 @@ static void prepare(matcher *matcher, lua_State *lua) {
     matcher->capture_count = 0;
 }
 
-/// Finds the first match at or behind `*start`, moves `*start` there, and returns its end.
+/// Finds the first match at or after `*start`, moves `*start` there, and returns its end.
 static const char *search(matcher *matcher, const char **start) {
     for (const char *at = *start;; at++) {
         count_steps(matcher, 1);
@@ -230,7 +230,7 @@ static const char *search(matcher *matcher, const char **start) {
     }
 }
 
-/// As `search`, for a string without special characters.
+/// Like `search`, but for a string without special characters.
 static const char *search_plain(matcher *matcher, const char **start, const char *needle, size_t length) {
     if (length == 0) return *start;
     for (const char *at = *start; (size_t)(matcher->text_end - at) >= length; at++) {
@@ -297,7 +297,7 @@ static void append_template(matcher *matcher, luaL_Buffer *result, const char *s
     for (size_t at = 0; at < length; at++) {
         count_steps(matcher, 1);
         bool is_escaped = template[at] == '%';
-        // Behind a final percent sign this reads the string's terminating zero, as Lua 5.1 does.
+        // After a trailing percent sign, this reads the string's terminating zero, as Lua 5.1 does.
         char character = template[at += is_escaped];
         if (!is_escaped || !isdigit((unsigned char)character)) {
             luaL_addchar(result, character);
@@ -317,7 +317,7 @@ static void append_replacement(matcher *matcher, luaL_Buffer *result, const char
         append_template(matcher, result, start, end);
         return;
     }
-    // The call may be one of a slow C function, during which no hook runs.
+    // The callee may be a slow C function, during which no hook runs.
     count_steps(matcher, steps_per_check / 8);
     if (lua_istable(lua, 3)) {
         push_capture(matcher, 0, start, end);
@@ -342,7 +342,7 @@ static int string_gsub(lua_State *lua) {
     lua_Integer count = 0, count_max = luaL_optinteger(lua, 4, matcher.text_end - matcher.text + 1);
     luaL_Buffer result;
     luaL_buffinit(lua, &result);
-    // The text in front of `copied` is already in the result.
+    // The text before `copied` is already in the result.
     const char *copied = matcher.text, *start = matcher.text, *end;
     while (count < count_max && (end = search(&matcher, &start))) {
         luaL_addlstring(&result, copied, start - copied);

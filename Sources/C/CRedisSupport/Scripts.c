@@ -38,42 +38,42 @@ struct peercache_script_engine {
     size_t bytes, bytes_max;
     /// Above this many bytes, the next instruction collects the garbage and checks what is left.
     size_t collection_threshold;
-    /// Instructions between two checks of the limits.
+    /// The number of instructions between checks of the limits.
     int check_interval;
     uint64_t random_state;
-    /// Of the script that runs.
+    /// The parameters of the running script.
     const peercache_script_run *run;
-    /// `done` until it is stopped or exceeds a limit. Then every instruction fails, also those behind a `pcall`.
+    /// Stays `done` until the script is stopped or exceeds a limit. After that, every instruction fails, even if a `pcall` catches the error.
     peercache_script_end end;
-    /// Of the last command.
+    /// The reply to the last command.
     peercache_reply answer;
     peercache_reply *result;
-    /// Places in the registry: what scripts see, where KEYS and ARGV go, and compiled scripts by their digest.
+    /// Registry references to the scripts' environment, the table that holds KEYS and ARGV, and the compiled scripts by digest.
     int environment, globals, scripts;
     int script_count;
-    /// In what the script returns.
+    /// The number of values in the script's result.
     int values;
 };
 typedef peercache_script_engine engine;
 
 enum {
-    /// Instructions between two checks of the limits.
+    /// The default number of instructions between checks of the limits.
     instructions = 100,
-    /// The same once the script has a string or table of `huge` bytes, on which one instruction can take milliseconds.
+    /// The interval once the script has a string or table of `huge` bytes, on which one instruction can take milliseconds.
     instructions_with_huge_data = 8,
     huge = 1 << 20,
-    /// The compiler gets a script in pieces of this size, with a check of the time between them.
+    /// The compiler reads a script in chunks of this size, and the deadline is checked between them.
     source_piece = 256,
-    /// Pieces of memory that are worth one.
+    /// Allocations above this size also check the deadline.
     large = 64 << 10,
     scripts_max = 256,
     depth_max = 32,
     values_max = 1 << 18,
 };
 
-// MARK: Bounds
+// MARK: Limits
 
-/// Nanoseconds; negative: it is late.
+/// Returns the nanoseconds until the deadline, which are negative once it has passed.
 static int64_t time_left(const engine *engine) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
@@ -124,7 +124,7 @@ static void *allocate(void *user, void *old, size_t old_count, size_t count) {
         return NULL;
     }
     if (count > old_count && engine->run) {
-        // No hook runs while Lua joins long strings.
+        // Check the deadline here, because no hook runs while Lua concatenates long strings.
         if (count > large && (engine->end != peercache_script_done || is_late(engine))) {
             end_run(engine, peercache_script_late);
             return NULL;
@@ -194,7 +194,7 @@ static int fail_with(lua_State *lua, const char *text) {
     return lua_error(lua);
 }
 
-/// Pushes what a reply says, and goes behind it. It is one that this library has written.
+/// Pushes the Lua value of a RESP reply and advances `*at` past it. The reply is trusted, because this library encoded it.
 static void push_reply(lua_State *lua, const char **at) {
     luaL_checkstack(lua, 4, "ERR the reply is too deep");
     char sign = *(*at)++;
@@ -269,7 +269,7 @@ static int perform(lua_State *lua, peercache_script_request request, bool raises
         lua_pushlstring(lua, engine->answer.bytes, engine->answer.count);
         return 1;
     }
-    // So that the end of the last line is found.
+    // Append a zero byte so that the search for the end of the last line terminates.
     if (!peercache_reply_append(&engine->answer, "", 1)) return fail_with(lua, "ERR no memory for the reply");
     const char *at = engine->answer.bytes;
     bool is_error = *at == '-';
@@ -307,7 +307,7 @@ static void append_head(lua_State *lua, char sign, long long number) {
     append(lua, line, snprintf(line, sizeof line, "%c%lld\r\n", sign, number));
 }
 
-/// What ends a line becomes a space.
+/// Appends a single-line reply, replacing line breaks with spaces.
 static void append_line(lua_State *lua, char sign, int index) {
     count_value(lua);
     size_t count;
@@ -317,7 +317,7 @@ static void append_line(lua_State *lua, char sign, int index) {
     append(lua, "\r\n", 2);
 }
 
-/// Appends the value on top as Redis converts it, and takes it away.
+/// Pops the top value and appends it to the reply, using Redis's conversion rules.
 static void append_value(lua_State *lua, int depth) {
     luaL_checkstack(lua, 4, "ERR the result is too deep");
     switch (lua_type(lua, -1)) {
@@ -370,7 +370,7 @@ static void append_value(lua_State *lua, int depth) {
 
 // MARK: Running
 
-/// Makes a text of an error, with the line where it happened.
+/// Converts an error to a message that includes its line number.
 static int describe(lua_State *lua) {
     engine *engine = engine_of(lua);
     if (lua_istable(lua, 1)) {
@@ -380,7 +380,7 @@ static int describe(lua_State *lua) {
     }
     const char *text = lua_tostring(lua, 1);
     if (!text) text = "ERR the script threw something that is no text";
-    // Clients go by the first word, which is in upper case.
+    // Clients classify an error by its first word, which is in upper case.
     const char *code = text + strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
     code = code > text && *code == ' ' ? "" : "ERR ";
     lua_Debug record;
@@ -421,13 +421,13 @@ static void push_script(lua_State *lua, engine *engine) {
     if (lua_isfunction(lua, -1)) return;
     const char *text = run->text.bytes;
     size_t count = run->text.count;
-    // A line such as `#!lua name=x` is for Redis.
+    // Skip a shebang line such as `#!lua name=x`, which is meant for Redis and is not valid Lua.
     if (count >= 2 && text[0] == '#' && text[1] == '!') {
         const char *end = memchr(text, '\n', count);
         count = end ? count - (end - text) : 0;
         text = end;
     }
-    // What Lua has compiled before could do anything.
+    // Reject precompiled bytecode, because it could escape the sandbox.
     if (count && text[0] == LUA_SIGNATURE[0]) fail_with(lua, "ERR the script is no text");
     peercache_text source = {text ? text : "", count};
     if (lua_load(lua, read_source, &source, "@user_script")) {
@@ -491,7 +491,7 @@ static int set_up(lua_State *lua) {
     engine->environment = luaL_ref(lua, LUA_REGISTRYINDEX);
     lua_newtable(lua);
     engine->scripts = luaL_ref(lua, LUA_REGISTRYINDEX);
-    // The name of each script. The parser of 5.1 does not keep it while it reads.
+    // Keep the scripts' chunk name alive, because the Lua 5.1 parser does not protect it from garbage collection.
     lua_pushliteral(lua, "@user_script");
     luaL_ref(lua, LUA_REGISTRYINDEX);
     return 0;

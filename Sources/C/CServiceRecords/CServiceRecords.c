@@ -10,7 +10,7 @@
 
 #define ANSWER_MAX 65536
 
-// Asks for the SRV records of `name`. Returns the length of the answer, or -1 with a code of <netdb.h> in `*error`.
+// Queries the SRV records of `name`. Returns the length of the response, or -1 with a <netdb.h> error code in `*error`.
 static int ask(const char *name, uint16_t server_port, unsigned char *answer, int *error) {
 #if defined(__GLIBC__) || defined(__APPLE__)
     struct __res_state state;
@@ -31,7 +31,7 @@ static int ask(const char *name, uint16_t server_port, unsigned char *answer, in
     res_nclose(&state);
 #endif
 #else
-    // musl has no state of a look-up, so that no server can be chosen.
+    // musl has no per-query resolver state, so the server cannot be overridden.
     (void)server_port;
     int length = res_search(name, ns_c_in, ns_t_srv, answer, ANSWER_MAX);
     *error = h_errno;
@@ -39,7 +39,7 @@ static int ask(const char *name, uint16_t server_port, unsigned char *answer, in
     return length;
 }
 
-// Reads the records of an answer.
+// Parses the SRV records in a DNS response.
 static int records(const unsigned char *answer, int length, struct peercache_service *services, int max, const char **reason) {
     ns_msg message;
     if (ns_initparse(answer, length < ANSWER_MAX ? length : ANSWER_MAX, &message) != 0) {
@@ -54,7 +54,7 @@ static int records(const unsigned char *answer, int length, struct peercache_ser
         const unsigned char *data = ns_rr_rdata(record);
         struct peercache_service service = {.priority = ns_get16(data), .weight = ns_get16(data + 2), .port = ns_get16(data + 4)};
         if (dn_expand(ns_msg_base(message), ns_msg_end(message), data + 6, service.target, sizeof service.target) < 0) continue;
-        if (service.target[0] == 0 || strcmp(service.target, ".") == 0) continue;  // "not offered here"
+        if (service.target[0] == 0 || strcmp(service.target, ".") == 0) continue;  // The service is not available.
         if (found < max) services[found] = service;
         found += 1;
     }

@@ -5,32 +5,32 @@
 #include <stddef.h>
 #include <stdint.h>
 
-// What peers need of OpenSSL's libcrypto, of version 3 or 4. It is loaded while the program runs, so that a build needs neither its headers nor the
-// library. All functions may be called by any thread, and return false if they failed.
+// Wraps the parts of OpenSSL's libcrypto (version 3 or 4) that peers use. The library is loaded at run time, so building needs neither it nor its
+// headers. All functions can be called from any thread. Those that return `bool` return false on failure.
 
-/// Loads the library on the first call. Null: all else here can be used. Otherwise the reason, for people.
+/// Loads the library on the first call. Returns NULL if it is usable, or a human-readable reason if it is not.
 const char *peercache_libcrypto_problem(void);
 
-/// `name`: "SHA1" with a `digest` of 20 bytes, or "SHA256" with 32.
+/// Computes a hash. `name` is "SHA1" for a 20-byte `digest`, or "SHA256" for a 32-byte one.
 bool peercache_digest(const char *name, const void *bytes, size_t count, void *digest);
 
-/// `mac`: 32 bytes. `key` may have any length, and is not null.
+/// Writes a 32-byte HMAC to `mac`. `key` can have any length, but must not be NULL.
 bool peercache_hmac_sha256(const void *key, size_t key_count, const void *bytes, size_t count, void *mac);
 
-/// All of 32 bytes. False also for a public key that makes the shared secret zero.
+/// Computes an X25519 shared secret. All buffers have 32 bytes. Also returns false if the public key yields an all-zero secret.
 bool peercache_x25519(const void *private_key, const void *public_key, void *shared_secret);
 
-/// AES-256-GCM under a key of 32 bytes, to encrypt or to decrypt. One thread at a time may use it. Null if it failed.
+/// Creates an AES-256-GCM cipher with a 32-byte key, for either encryption or decryption. The cipher is not thread-safe. Returns NULL on failure.
 void *peercache_aes_gcm_new(const void *key, bool encrypts);
 
-/// Wipes and frees it. Takes null, too.
+/// Wipes and frees a cipher. Does nothing if `cipher` is NULL.
 void peercache_aes_gcm_free(void *cipher);
 
-/// Writes `count` bytes and a tag of 16 to `output`, which may be `input`. Zeros if it failed: `output` never keeps what was to be encrypted.
+/// Writes `count` encrypted bytes and a 16-byte tag to `output`, which may equal `input`. On failure, zeroes `output` so that no plaintext remains.
 bool peercache_aes_gcm_seal(
     void *cipher, const void *nonce, const void *associated, size_t associated_count, const void *input, size_t count, void *output);
 
-/// Reads `count` bytes and a tag of 16 from `input`, and writes `count` bytes to `output`. False: they are not authentic, and must not be used.
+/// Decrypts `count` bytes, followed by a 16-byte tag, from `input` to `output`. If it returns false, the output is not authentic and must not be used.
 bool peercache_aes_gcm_open(
     void *cipher, const void *nonce, const void *associated, size_t associated_count, const void *input, size_t count, void *output);
 

@@ -9,9 +9,9 @@ struct peercache_service {
     char target[256];
 };
 
-// Asks DNS for the SRV records of a name. Blocks. Returns how many there are, at most `max` of which are stored, or with the reason in
-// `*reason`, which lives for ever, -1, or -2 when there is no such name or record.
-// `server_port`: of a server on 127.0.0.1 to ask instead of the system's (not with musl); 0: the system's.
+// Looks up the SRV records of a name, blocking the thread. Stores up to `max` records and returns the total number. Returns -2 if the name or
+// its records do not exist, and -1 for other errors. In both cases, `*reason` is set to a static string.
+// If `server_port` is not 0, queries that port on 127.0.0.1 instead of the system's name server. With musl, it is ignored.
 int peercache_services(const char *name, uint16_t server_port, struct peercache_service *services, int max, const char **reason);
 
 #endif
