@@ -2,8 +2,8 @@ import Hummingbird
 import PeerCache
 import PeerCacheHummingbird
 
-/// The finished shop from the page "Into an existing application". Start several instances on different ports, for example with `PORT=8081
-/// existing`.
+/// The finished shop from the page "Adopting PeerCache in an existing application". Start several instances on different ports, for
+/// example with `PORT=8081 existing`.
 @main
 struct Shop {
     static func main() async throws {

@@ -1,4 +1,4 @@
-/// Implements the owner's side of a primary-backup cache (`Protocol.md, "At the owner"`).
+/// Implements the owner's side of a primary-backup cache (`Protocol.md, "Request handling on the owner"`).
 ///
 /// It handles local callers, other peers and other regions, but only while this peer serves the key's slot. This file contains the read
 /// path, up to the ``SingleFlight`` that shares a load among its readers.

@@ -1,4 +1,4 @@
-/// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "At the owner"`).
+/// Keeps an unanswered attempt of a write from taking effect after its retry (`Protocol.md, "Request handling on the owner"`).
 ///
 /// An attempt can be stuck on a replaced connection while the caller repeats it on a new one and then removes the key. So every write
 /// carries the time at which its caller's last unanswered attempt began, and the owner then refuses all writes that began no later. The

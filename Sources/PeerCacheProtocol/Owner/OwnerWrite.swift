@@ -1,8 +1,8 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// Decides what the owner of a key does with a write to a primary-backup cache (`Protocol.md, "At the owner"`). This is a pure state
-/// machine that both the library and the simulator drive.
+/// Decides what the owner of a key does with a write to a primary-backup cache (`Protocol.md, "Request handling on the owner"`). This is a
+/// pure state machine that both the library and the simulator drive.
 package struct OwnerWrite: Sendable {
     package enum Step: Hashable, Sendable {
         /// This peer does not serve the slot. Nothing was written, and the caller retries.

@@ -1,5 +1,5 @@
-/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "At the owner"`). The driver creates a new snapshot for
-/// each check.
+/// Decides what a request may do with this peer's copy of a slot (`Protocol.md, "Request handling on the owner"`). The driver creates a new
+/// snapshot for each check.
 package struct SlotAccess: Sendable {
     package enum Admission: Sendable {
         case admitted

@@ -1,7 +1,7 @@
 package import PeerCacheStore
 
-/// Counts the replicas' responses to a write that the owner waits for (`Protocol.md, "At the owner"`). This is a pure state machine that
-/// both the library and the simulator drive.
+/// Counts the replicas' responses to a write that the owner waits for (`Protocol.md, "Request handling on the owner"`). This is a pure
+/// state machine that both the library and the simulator drive.
 package struct WriteConfirmations: Sendable {
     package enum Response: Sendable {
         /// The replica has the write or a newer one.

@@ -1,7 +1,7 @@
 package import PeerCacheCore
 package import PeerCacheMembership
 
-/// Decides whether this peer is in contact with its cluster, and so may serve the slots that it owns (`Protocol.md, "The lease"`).
+/// Decides whether this peer is in contact with its cluster, and so may serve the slots that it owns (`Protocol.md, "Ownership lease"`).
 ///
 /// The peer regularly asks a set of voters whether they still count it as a member, and holds the lease while a majority has recently
 /// said so. The lease is shorter than the time that the failure detector needs to declare an unresponsive peer dead. A paused or
